@@ -14,7 +14,6 @@ use crate::pool::{self, ChunkHome, PoolId};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// S3's name for the default class.
@@ -48,8 +47,9 @@ const MARK: u128 = 0x9c3e_51a7_d4b0;
 const MARK_BITS: u128 = (1 << 48) - 1;
 
 /// One of S3's storage classes other than `STANDARD`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "u8")]
+#[display("{}", self.as_str())]
 pub struct ClassName(u8);
 
 impl ClassName {
@@ -83,12 +83,6 @@ impl TryFrom<u8> for ClassName {
         is_known
             .then_some(Self(number))
             .ok_or("unknown storage class")
-    }
-}
-
-impl fmt::Display for ClassName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -2,7 +2,6 @@
 
 use crate::layout::LayoutError;
 use alloc::format;
-use core::fmt;
 use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +15,8 @@ const PARITY_MAX: u8 = 8;
 /// a chunk is on more than k disks, and the listing leaves out only m.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "(u8, u8)", into = "(u8, u8)")]
+#[derive(derive_more::Display, derive_more::Into)]
+#[display("{k}+{m}")]
 pub struct Code {
     k: u8,
     m: u8,
@@ -79,12 +80,6 @@ impl TryFrom<(u8, u8)> for Code {
     }
 }
 
-impl From<Code> for (u8, u8) {
-    fn from(code: Code) -> Self {
-        (code.k, code.m)
-    }
-}
-
 impl FromStr for Code {
     type Err = LayoutError;
 
@@ -94,12 +89,6 @@ impl FromStr for Code {
             (Some(Ok(k)), Some(Ok(m)), None) => Self::new(k, m),
             _ => Err(invalid(text)),
         }
-    }
-}
-
-impl fmt::Display for Code {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}+{}", self.k, self.m)
     }
 }
 

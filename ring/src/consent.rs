@@ -8,7 +8,6 @@ use crate::layout::{Layout, Member};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 use core::hash::{Hash, Hasher as _};
 use siphasher::sip::SipHasher24;
 
@@ -39,7 +38,8 @@ impl Availability {
 }
 
 /// Identifies a loss. It guards against accidents, and is no secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{digest:016x}-{unreadable}")]
 pub struct PreviewId {
     /// A hash of everything that is given up.
     digest: u64,
@@ -90,12 +90,6 @@ impl PreviewId {
             digest: u64::from_str_radix(digest, 16).ok()?,
             unreadable: unreadable.parse().ok()?,
         })
-    }
-}
-
-impl fmt::Display for PreviewId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}-{}", self.digest, self.unreadable)
     }
 }
 

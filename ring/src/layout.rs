@@ -14,7 +14,6 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 mod bytes;
@@ -251,26 +250,9 @@ pub struct Member {
 }
 
 /// Why a layout, or a change of one, was refused: a sentence for an operator.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display, derive_more::From)]
+#[from(&'static str, String)]
 pub struct LayoutError(pub Cow<'static, str>);
-
-impl fmt::Display for LayoutError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl From<&'static str> for LayoutError {
-    fn from(sentence: &'static str) -> Self {
-        Self(Cow::Borrowed(sentence))
-    }
-}
-
-impl From<String> for LayoutError {
-    fn from(sentence: String) -> Self {
-        Self(Cow::Owned(sentence))
-    }
-}
 
 impl core::error::Error for LayoutError {}
 

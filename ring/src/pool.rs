@@ -12,7 +12,6 @@ use crate::quorum::majority;
 use crate::recover::is_given_up;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 mod check;
@@ -42,7 +41,8 @@ impl PoolId {
 }
 
 /// A pool: a group of partitions whose chunks all use one erasure code. Only `zones` and `state` ever change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, derive_more::Display)]
+#[display("the code {code} of {}", self.class_name())]
 pub struct Pool {
     /// The pool's number.
     pub id: PoolId,
@@ -92,12 +92,6 @@ impl Pool {
 
     pub(crate) const fn end(&self) -> u32 {
         self.first.saturating_add(self.partitions)
-    }
-}
-
-impl fmt::Display for Pool {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the code {} of {}", self.code, self.class_name())
     }
 }
 

@@ -18,7 +18,8 @@ pub const INCOMPLETE: u8 = 4;
 pub const OLDER_RELEASE: &str = "the process at the admin endpoint runs an older release: upgrade it, or set --admin-endpoint to another";
 
 /// A command's bad end.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{message}")]
 pub struct Failure {
     /// The exit code.
     pub code: u8,
@@ -83,12 +84,6 @@ impl From<AdminError> for Failure {
             },
             error => Self::failed(error),
         }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }
 

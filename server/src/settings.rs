@@ -24,7 +24,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use std::ffi::OsStr;
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -268,7 +267,8 @@ pub(crate) fn object_ownership(given: Option<&str>) -> Result<ObjectOwnership, F
         return Ok(ObjectOwnership::default());
     };
     ObjectOwnership::from_name(name).ok_or_else(|| {
-        let names = ObjectOwnership::ALL.map(ObjectOwnership::name).join(", ");
+        let names = ObjectOwnership::ALL.iter().map(|it| it.name());
+let names = names.collect::<Vec<_>>().join(", ");
         Failure::usage(format!(
             "--default-object-ownership {name}: give one of {names}"
         ))
@@ -297,7 +297,8 @@ pub(crate) fn layered<T: Serialize + DeserializeOwned>(layers: &[&T]) -> Result<
 }
 
 /// A span of time as it is written: `30s`, `500ms`, `1.5s`, `2m`, `14d`, `1d12h`; a bare number is seconds.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{}ms", _0.as_millis())]
 pub struct DurationArg(pub Duration);
 
 const NO_SPAN: &str = "a duration is a number and a unit: 500ms, 30s, 2m, 12h, 14d, 1d12h";
@@ -318,12 +319,6 @@ impl FromStr for DurationArg {
 /// Whether milliseconds may have been meant.
 fn is_bare_and_long(text: &str, span: DurationArg) -> bool {
     !text.ends_with(|c: char| c.is_ascii_alphabetic()) && span.0 >= Duration::from_secs(1_000)
-}
-
-impl fmt::Display for DurationArg {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}ms", self.0.as_millis())
-    }
 }
 
 impl Serialize for DurationArg {

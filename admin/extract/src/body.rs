@@ -16,16 +16,12 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 /// Why a body yields no file.
+#[derive(derive_more::From)]
 pub(crate) enum BodyError {
     /// It concerns only this body.
     Unavailable(Status, String),
+    #[from]
     Fatal(ExtractError),
-}
-
-impl From<ExtractError> for BodyError {
-    fn from(error: ExtractError) -> Self {
-        Self::Fatal(error)
-    }
 }
 
 pub(crate) fn lost(why: impl Display) -> BodyError {

@@ -43,8 +43,9 @@ pub struct Damage {
 }
 
 /// What became of a version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, strum::IntoStaticStr)]
 #[serde(into = "&'static str")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Status {
     /// Its file is complete.
     Written,
@@ -64,22 +65,6 @@ pub enum Status {
     Tiered,
     /// The target folder does not take its file.
     Blocked,
-}
-
-impl From<Status> for &'static str {
-    fn from(status: Status) -> Self {
-        match status {
-            Status::Written => "written",
-            Status::Intact => "intact",
-            Status::Listed => "listed",
-            Status::DeleteMarker => "delete-marker",
-            Status::Uncertain => "uncertain",
-            Status::Lost => "lost",
-            Status::Locked => "locked",
-            Status::Tiered => "tiered",
-            Status::Blocked => "blocked",
-        }
-    }
 }
 
 /// A version, and what became of it.

@@ -72,7 +72,9 @@ pub struct PageRequest {
 }
 
 /// A register of the system bucket. It may hold a secret.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, derive_more::Debug)]
+// Without the value: a log is no place for it.
+#[debug("SavedRegister({name})")]
 pub struct SavedRegister {
     /// Its name.
     pub name: String,
@@ -80,13 +82,6 @@ pub struct SavedRegister {
     pub ballot: String,
     /// Its value, hexadecimal.
     pub record: String,
-}
-
-impl std::fmt::Debug for SavedRegister {
-    /// Without the value: a log is no place for it.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SavedRegister({})", self.name)
-    }
 }
 
 /// Registers, by rising name.

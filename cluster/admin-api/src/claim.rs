@@ -8,6 +8,8 @@ use utoipa::ToSchema;
 /// What the store promises. The order is that of urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum ClaimKind {
     /// Clients are served.
     Serving,
@@ -36,35 +38,11 @@ pub enum ClaimKind {
 
 impl ClaimKind {
     /// Every kind.
-    pub const ALL: [Self; 11] = [
-        Self::Serving,
-        Self::Readable,
-        Self::Keys,
-        Self::Tier,
-        Self::Redundant,
-        Self::RemoteCopy,
-        Self::Events,
-        Self::Import,
-        Self::Snapshots,
-        Self::Jobs,
-        Self::Cluster,
-    ];
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     /// Its name in JSON and in metrics.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Serving => "serving",
-            Self::Readable => "readable",
-            Self::Keys => "keys",
-            Self::Tier => "tier",
-            Self::Redundant => "redundant",
-            Self::RemoteCopy => "remote_copy",
-            Self::Events => "events",
-            Self::Import => "import",
-            Self::Snapshots => "snapshots",
-            Self::Jobs => "jobs",
-            Self::Cluster => "cluster",
-        }
+        self.into_str()
     }
 }
 

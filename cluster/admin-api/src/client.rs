@@ -76,7 +76,8 @@ pub enum AdminError {
 }
 
 /// A client.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("AdminClient({endpoint})")]
 pub struct AdminClient {
     endpoint: String,
     authority: String,
@@ -84,12 +85,6 @@ pub struct AdminClient {
     is_secure: bool,
     http: Arc<dyn HttpClient>,
     warn: fn(&str),
-}
-
-impl std::fmt::Debug for AdminClient {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "AdminClient({})", self.endpoint)
-    }
 }
 
 impl AdminClient {

@@ -197,6 +197,8 @@ pub struct Cause {
 /// The whole report in a word.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum HealthState {
     /// No claim needs an operator.
     Healthy,
@@ -215,12 +217,7 @@ impl HealthState {
 
     /// Its name in JSON and in metrics.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Healthy => "healthy",
-            Self::Degraded => "degraded",
-            Self::Critical => "critical",
-            Self::Unknown => "unknown",
-        }
+        self.into_str()
     }
 }
 

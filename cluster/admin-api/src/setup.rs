@@ -131,8 +131,9 @@ pub struct SetupChange {
 }
 
 /// What is done to an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum SetupAction {
     /// It is new.
     Create,
@@ -140,16 +141,6 @@ pub enum SetupAction {
     Update,
     /// It is removed.
     Remove,
-}
-
-impl fmt::Display for SetupAction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Create => "create",
-            Self::Update => "update",
-            Self::Remove => "remove",
-        })
-    }
 }
 
 /// A field that differs. Its values are JSON or plain text, and never show a secret.

@@ -2,6 +2,7 @@
 
 use crate::endpoints;
 use crate::quota::UsageInfo;
+use derive_more::AddAssign;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +35,9 @@ pub struct UsagePage {
 }
 
 /// What the keys with one prefix hold. Delete markers do not count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, AddAssign,
+)]
 pub struct PrefixUsage {
     /// The versions that a listing of objects shows.
     pub current: UsageInfo,
@@ -50,14 +53,5 @@ impl PrefixUsage {
     /// The bytes of all four kinds.
     pub const fn bytes(&self) -> u64 {
         self.current.bytes + self.old.bytes + self.snapshots.bytes + self.uploads.bytes
-    }
-}
-
-impl std::ops::AddAssign for PrefixUsage {
-    fn add_assign(&mut self, more: Self) {
-        self.current += more.current;
-        self.old += more.old;
-        self.snapshots += more.snapshots;
-        self.uploads += more.uploads;
     }
 }

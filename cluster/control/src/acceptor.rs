@@ -27,6 +27,8 @@ const FORMAT_VERSION: u8 = 2;
 const CONFIRMED_MOVE: &str = "moved";
 
 /// A node's durable acceptor.
+#[derive(derive_more::Debug)]
+#[debug("ControlAcceptor {{ path: {path:?}, .. }}")]
 pub struct ControlAcceptor {
     path: PathBuf,
     node: NodeId,
@@ -63,14 +65,6 @@ pub enum AcceptorError {
     /// The state cannot be written.
     #[error(transparent)]
     File(#[from] FileError),
-}
-
-impl std::fmt::Debug for ControlAcceptor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ControlAcceptor")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
-    }
 }
 
 impl ControlAcceptor {

@@ -109,6 +109,8 @@ fn refused<T>(why: impl Into<String>) -> Result<T, AuthorityError> {
 }
 
 /// Admits members.
+#[derive(derive_more::Debug)]
+#[debug("Authority {{ path: {path:?}, .. }}")]
 pub struct Authority {
     path: PathBuf,
     certificates: CertificateAuthority,
@@ -117,14 +119,6 @@ pub struct Authority {
     state: Mutex<State>,
     /// The hashes of the tokens in `state`, which is locked during writes.
     token_hashes: Mutex<Vec<[u8; 32]>>,
-}
-
-impl std::fmt::Debug for Authority {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Authority")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Authority {

@@ -17,7 +17,9 @@ const CRC_BYTES: usize = 4;
 const MAX_CHARS: usize = 8192;
 
 /// What a token says.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+// Without the secret.
+#[debug("JoinToken {{ cluster: {cluster:?}, role: {role:?}, addresses: {addresses:?}, .. }}")]
 pub struct JoinToken {
     /// The cluster to join.
     pub cluster: ClusterId,
@@ -97,17 +99,6 @@ impl fmt::Display for JoinToken {
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(&crc.to_be_bytes());
         write!(f, "{PREFIX}{}", hex::encode(bytes))
-    }
-}
-
-/// Without the secret.
-impl fmt::Debug for JoinToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinToken")
-            .field("cluster", &self.cluster)
-            .field("role", &self.role)
-            .field("addresses", &self.addresses)
-            .finish_non_exhaustive()
     }
 }
 

@@ -20,7 +20,8 @@ const CHUNKS_AT_ONCE: usize = 64;
 
 /// Why copying an object has to read its bytes and store them again. The cheaper way is to *link* each chunk, which gives the
 /// bytes on disk a second chunk id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum MoveReason {
     /// The body or the chunk is below the minimum size for sharing bytes with its copy.
     Small,
@@ -47,15 +48,8 @@ impl MoveReason {
     /// Returns the value of the `reason` label in metrics.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Small => "small",
-            Self::Cut => "cut",
-            Self::Class => "class",
-            Self::Tier => "tier",
-            Self::Unsealed => "unsealed",
-            Self::Encryption => "encryption",
-            Self::UploadKey => "upload_key",
-            Self::Unavailable => "unavailable",
             Self::Declined(obstacle) => obstacle.name(),
+            _ => self.into_str(),
         }
     }
 }

@@ -250,13 +250,9 @@ impl Reservation {
     }
 }
 
+#[derive(derive_more::AsRef)]
 struct ReservedBytes {
+    #[as_ref([u8])]
     data: Bytes,
     _memory: Reservation,
-}
-
-impl AsRef<[u8]> for ReservedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
 }

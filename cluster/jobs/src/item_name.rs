@@ -1,23 +1,28 @@
 //! The names of the items that belong to a feature with findings of its own. Processes send them as text, which must not change.
 
-use std::fmt;
-
 /// What a shared job works on. A link is `BUCKET/REMOTE/BUCKET`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum ItemName<'a> {
     /// A link's copy and retries.
+    #[display("link {_0}")]
     Link(&'a str),
     /// A link's large objects.
+    #[display("transfers of {_0}")]
     Transfers(&'a str),
     /// The check of a link's destination.
+    #[display("check of {_0}")]
     Check(&'a str),
     /// A consumer of a feed.
+    #[display("subscription {name} of log {log}")]
     Subscription { name: &'a str, log: &'a str },
     /// The pairing with another site.
+    #[display("the other site")]
     Site,
     /// A tier's scan.
+    #[display("tier {_0}")]
     Tier(&'a str),
     /// An import.
+    #[display("import {_0}")]
     Import(&'a str),
 }
 
@@ -34,19 +39,5 @@ impl<'a> ItemName<'a> {
             ["import", name] => Self::Import(name),
             _ => return None,
         })
-    }
-}
-
-impl fmt::Display for ItemName<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Link(link) => write!(f, "link {link}"),
-            Self::Transfers(link) => write!(f, "transfers of {link}"),
-            Self::Check(link) => write!(f, "check of {link}"),
-            Self::Subscription { name, log } => write!(f, "subscription {name} of log {log}"),
-            Self::Site => f.write_str("the other site"),
-            Self::Tier(name) => write!(f, "tier {name}"),
-            Self::Import(name) => write!(f, "import {name}"),
-        }
     }
 }

@@ -17,7 +17,6 @@ use rcgen::{
 use ringfort_ring::id::{ClusterId, NodeId};
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
 use sha2::{Digest, Sha256};
-use std::fmt;
 use std::path::Path;
 use subtle::ConstantTimeEq as _;
 
@@ -42,16 +41,12 @@ const MIXED_FILES: &str = "authority.key is not the key of authority.crt, so thi
     from a backup or from another node of the control set, and restart the node";
 
 /// The authority: its key, its certificate, its cluster.
+#[derive(derive_more::Debug)]
+#[debug("Authority({cluster})")]
 pub struct Authority {
     cluster: ClusterId,
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
-}
-
-impl fmt::Debug for Authority {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Authority({})", self.cluster)
-    }
 }
 
 impl Authority {

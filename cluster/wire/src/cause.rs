@@ -3,10 +3,9 @@
 //! Job reports and the records of links, feeds, tiers and imports hold an error as text, in forms of closed levels that this
 //! release still writes. So the words below are part of those forms. A new form must store its cause as a type.
 
-use std::fmt;
-
 /// A cause that changes what the health report says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{}", self.words())]
 pub enum FailureCause {
     /// A step neither advances nor fails.
     Hang,
@@ -75,12 +74,6 @@ impl FailureCause {
     pub fn subject_in(self, error: &str) -> Option<&str> {
         let (_, rest) = error.split_once(self.words())?;
         rest.strip_prefix(' ')?.split([' ', ':']).next()
-    }
-}
-
-impl fmt::Display for FailureCause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.words())
     }
 }
 

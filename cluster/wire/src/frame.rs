@@ -59,7 +59,7 @@ pub const fn body_max(kind: u16) -> u32 {
 }
 
 /// What a frame is for. Numbers are on the wire and never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::FromRepr)]
 #[repr(u8)]
 pub enum FrameType {
     /// The first frame of a connection. It identifies the end that opened it.
@@ -81,35 +81,9 @@ pub enum FrameType {
 }
 
 impl FrameType {
-    const ALL: [Self; 8] = [
-        Self::Hello,
-        Self::Welcome,
-        Self::Request,
-        Self::Response,
-        Self::Error,
-        Self::Cancel,
-        Self::Heartbeat,
-        Self::GoAway,
-    ];
-
     /// The number on the wire.
     pub const fn number(self) -> u8 {
-        match self {
-            Self::Hello => 1,
-            Self::Welcome => 2,
-            Self::Request => 3,
-            Self::Response => 4,
-            Self::Error => 5,
-            Self::Cancel => 6,
-            Self::Heartbeat => 7,
-            Self::GoAway => 8,
-        }
-    }
-
-    fn of_number(number: u8) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|frame_type| frame_type.number() == number)
+        self as u8
     }
 }
 
@@ -281,7 +255,7 @@ impl Header {
             return Err(FrameError::HeaderChecksum);
         }
         let frame_type =
-            FrameType::of_number(bytes[TYPE_AT]).ok_or(FrameError::Type(bytes[TYPE_AT]))?;
+            FrameType::from_repr(bytes[TYPE_AT]).ok_or(FrameError::Type(bytes[TYPE_AT]))?;
         let header = Self {
             frame_type,
             kind: u16::from_le_bytes(array_at(bytes, KIND_AT)),

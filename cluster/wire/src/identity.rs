@@ -11,7 +11,6 @@ use rcgen::{CertificateParams, KeyPair};
 use ringfort_ring::id::{ClusterId, NodeId};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
-use std::fmt;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -20,7 +19,8 @@ const KEY_FILE: &str = "node.key";
 const CERTIFICATE_FILE: &str = "node.crt";
 
 /// What a certificate says about its owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{id}.{}.{cluster}.{DOMAIN}", role_label(*role))]
 pub struct Name {
     /// The process.
     pub id: NodeId,
@@ -28,13 +28,6 @@ pub struct Name {
     pub role: Role,
     /// The cluster that it belongs to.
     pub cluster: ClusterId,
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let role = role_label(self.role);
-        write!(f, "{}.{role}.{}.{DOMAIN}", self.id, self.cluster)
-    }
 }
 
 const fn role_label(role: Role) -> &'static str {
@@ -108,13 +101,9 @@ pub enum IdentityError {
 }
 
 /// A process's private key. It never leaves the process and its folder.
+#[derive(derive_more::Debug)]
+#[debug("NodeKey(secret)")]
 pub struct NodeKey(KeyPair);
-
-impl fmt::Debug for NodeKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("NodeKey(secret)")
-    }
-}
 
 impl NodeKey {
     /// A new key (ECDSA, P-256).
@@ -169,17 +158,13 @@ impl NodeKey {
 /// A process's key and certificate, and the authority that it trusts.
 ///
 /// Invariants: the certificate is signed by the authority, matches the key, and carries exactly one well-formed name.
+#[derive(derive_more::Debug)]
+#[debug("Identity({name})")]
 pub struct Identity {
     name: Name,
     key: NodeKey,
     certificate: CertificateDer<'static>,
     authority: CertificateDer<'static>,
-}
-
-impl fmt::Debug for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Identity({})", self.name)
-    }
 }
 
 impl Identity {

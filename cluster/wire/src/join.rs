@@ -19,7 +19,6 @@ use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_types::id::Payload;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
-use std::fmt;
 use std::time::Duration;
 use subtle::ConstantTimeEq as _;
 use tokio::time::timeout;
@@ -28,7 +27,8 @@ const FINGERPRINT_BYTES: usize = 32;
 const SECRET_BYTES: usize = 32;
 
 /// What a process needs to join. The control crate reads it from the text that an operator hands over.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("JoinToken({address}, secret)")]
 pub struct JoinToken {
     /// Where to join: `host:port` of a node.
     pub address: String,
@@ -38,14 +38,9 @@ pub struct JoinToken {
     pub secret: [u8; SECRET_BYTES],
 }
 
-impl fmt::Debug for JoinToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "JoinToken({}, secret)", self.address)
-    }
-}
-
 /// SHA-256 of a token's secret: enough to recognise it, but not to join.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("SecretDigest({})", hex::encode(_0))]
 pub struct SecretDigest(pub [u8; 32]);
 
 impl SecretDigest {
@@ -57,12 +52,6 @@ impl SecretDigest {
     /// Whether this is the digest of that secret. Runs in constant time.
     pub fn is_of(&self, secret: &[u8; SECRET_BYTES]) -> bool {
         Self::of(secret).0.ct_eq(&self.0).into()
-    }
-}
-
-impl fmt::Debug for SecretDigest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SecretDigest({})", hex::encode(self.0))
     }
 }
 

@@ -24,7 +24,8 @@ pub type Outcome = Result<(Response, Payload), CallError>;
 pub type Done = Box<dyn FnOnce(Outcome) + Send>;
 
 /// The connection pool that a call uses. Repair must never starve clients, and chunks must never starve registers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Lane {
     /// Small requests: registers, lists, control.
     Metadata,
@@ -73,11 +74,7 @@ impl Lane {
 
     /// Its name, for logs and metrics.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Metadata => "metadata",
-            Self::Chunks => "chunks",
-            Self::Repair => "repair",
-        }
+        self.into_str()
     }
 }
 

@@ -10,12 +10,12 @@ use crate::principal::account_id;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use std::cmp::Ordering;
-use std::fmt;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// One key of one operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{name} {key}")]
 pub(crate) struct Condition {
     pub(crate) operator: Operator,
     /// As it was written.
@@ -155,12 +155,6 @@ impl Operator {
                 .is_err()
                 .then_some("an address or a range, such as 10.0.0.0/8"),
         }
-    }
-}
-
-impl fmt::Display for Condition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.name, self.key)
     }
 }
 

@@ -1,12 +1,12 @@
 //! Ranges of IP addresses, for policy conditions and trusted proxies.
 
 use ipnet::IpNet;
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
 /// A CIDR range such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, derive_more::Display, derive_more::Debug)]
+#[debug("{_0}")]
 pub struct Network(pub(crate) IpNet);
 
 impl Network {
@@ -30,17 +30,5 @@ impl FromStr for Network {
                 "`{text}` is not an address or network: give 10.1.2.3, 10.0.0.0/8 or 2001:db8::/32"
             )
         })
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl fmt::Debug for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

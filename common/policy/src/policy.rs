@@ -7,7 +7,6 @@ use crate::context::Context;
 use crate::diagnostics::Diagnostics;
 use crate::pattern::{Part, Template, lowercase, matches};
 use crate::principal::{Caller, Principals};
-use std::fmt;
 
 /// A policy that belongs to a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,27 +85,20 @@ pub enum Grant {
 }
 
 /// Why a statement does not apply to a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Mismatch {
     /// It is for other principals.
+    #[display("other principals")]
     Principal,
     /// It is for other permissions.
+    #[display("other actions")]
     Action,
     /// It is for other buckets or objects.
+    #[display("other resources")]
     Resource,
     /// This condition does not hold.
+    #[display("condition {_0} is false")]
     Condition(String),
-}
-
-impl fmt::Display for Mismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Principal => f.write_str("other principals"),
-            Self::Action => f.write_str("other actions"),
-            Self::Resource => f.write_str("other resources"),
-            Self::Condition(condition) => write!(f, "condition {condition} is false"),
-        }
-    }
 }
 
 impl Policy {

@@ -14,6 +14,8 @@ use x509_parser::x509::X509Version;
 const ENDS_SOON_S: u64 = 14 * 24 * 3600;
 
 /// What a server shows, and proves to have.
+#[derive(derive_more::Debug)]
+#[debug("Pair({names:?}, {addresses:?})")]
 pub struct Pair {
     pub(crate) key: Arc<CertifiedKey>,
     names: Vec<String>,
@@ -50,12 +52,6 @@ pub(crate) enum Fit {
     Exact,
     Wildcard,
     None,
-}
-
-impl std::fmt::Debug for Pair {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Pair({:?}, {:?})", self.names, self.addresses)
-    }
 }
 
 impl Pair {

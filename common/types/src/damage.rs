@@ -35,7 +35,10 @@ pub enum SuspectedVersion {
 }
 
 /// The work that has met damage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum FoundBy {
     /// A GET, a copy, or a job that reads bodies.
     Read,
@@ -48,23 +51,17 @@ pub enum FoundBy {
     /// `verify --objects`, or the scheduled verification.
     Verify,
     /// A tier's scan.
+    #[strum(serialize = "tier scan")]
     TierScan,
     /// The restore of a backup.
+    #[strum(serialize = "backup load")]
     BackupLoad,
 }
 
 impl FoundBy {
     /// Its name in reports.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Rebuild => "rebuild",
-            Self::Scrub => "scrub",
-            Self::Sweep => "sweep",
-            Self::Verify => "verify",
-            Self::TierScan => "tier scan",
-            Self::BackupLoad => "backup load",
-        }
+        self.into_str()
     }
 }
 

@@ -4,7 +4,6 @@ use crate::extensions::Extension;
 use crate::form::ExtensionTag;
 use crate::manifest::{OpenUpload, PartHead};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use zeroize::Zeroize as _;
 
 pub(crate) const UPLOAD_KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
@@ -14,7 +13,8 @@ pub(crate) const KEY_ORIGIN: Extension<KeyOrigin> = Extension::new(ExtensionTag:
 ringfort_pins::pin!("upload-key", types: [KeyOrigin], extensions: [UPLOAD_KEY, KEY_ORIGIN]);
 
 /// The random key of one write or multipart upload.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("DataKey(..)")]
 pub struct DataKey([u8; 32]);
 
 impl DataKey {
@@ -26,12 +26,6 @@ impl DataKey {
     /// The secret.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
-    }
-}
-
-impl fmt::Debug for DataKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DataKey(..)")
     }
 }
 

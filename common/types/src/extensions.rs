@@ -7,7 +7,6 @@ use crate::form::ExtensionTag;
 use crate::manifest::DecodeError;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::marker::PhantomData;
-use std::ops::Deref;
 
 /// The key of an extension whose value is a `T`, encoded with postcard.
 #[derive(Debug)]
@@ -45,6 +44,8 @@ impl<T> Extension<T> {
 /// The extensions of one stored value. Those that nobody sets are preserved, whether or not this release knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
+#[derive(derive_more::Deref, derive_more::From)]
+#[deref(forward)]
 pub struct Extensions(Vec<(u16, Vec<u8>)>);
 
 impl Extensions {
@@ -83,20 +84,6 @@ impl Extensions {
 /// The stored bytes of an extension's value.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     postcard::to_vec(value).expect("serialising plain data to a vector does not fail")
-}
-
-impl Deref for Extensions {
-    type Target = [(u16, Vec<u8>)];
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
-    }
-}
-
-impl From<Vec<(u16, Vec<u8>)>> for Extensions {
-    fn from(entries: Vec<(u16, Vec<u8>)>) -> Self {
-        Self(entries)
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The names of what a cluster stores: buckets, keys, chunks, uploads, operations.
 
 use bytes::Bytes;
+use derive_more::{Display, Into};
 use ringfort_ring::hlc::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -64,7 +65,9 @@ impl BucketId {
 }
 
 /// An object's key: 1 to 1,024 bytes of UTF-8, opaque, compared byte by byte.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(derive_more::Debug)]
+#[debug("{_0:?}")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display, Into)]
 pub struct ObjectKey(String);
 
 impl ObjectKey {
@@ -91,24 +94,6 @@ impl ObjectKey {
     /// The key as bytes.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
-    }
-}
-
-impl From<ObjectKey> for String {
-    fn from(key: ObjectKey) -> Self {
-        key.0
-    }
-}
-
-impl fmt::Display for ObjectKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for ObjectKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
     }
 }
 

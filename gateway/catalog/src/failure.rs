@@ -9,9 +9,10 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_wire::timeline::{Obstacle, Timeline};
 
 /// Why an operation failed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::From)]
 pub enum OperationError {
     /// S3's own refusal.
+    #[from(S3Error, ErrorCode)]
     Refused(S3Error),
     /// Nothing was done: the bucket has changed since the request was checked against it.
     BucketChanged,
@@ -20,6 +21,7 @@ pub enum OperationError {
     /// A read went wrong.
     Read(ReadError),
     /// A catalog operation failed.
+    #[from]
     Catalog(CatalogError),
 }
 
@@ -132,18 +134,6 @@ impl CatalogError {
     }
 }
 
-impl From<S3Error> for OperationError {
-    fn from(error: S3Error) -> Self {
-        Self::Refused(error)
-    }
-}
-
-impl From<ErrorCode> for OperationError {
-    fn from(code: ErrorCode) -> Self {
-        Self::Refused(code.into())
-    }
-}
-
 impl From<WriteError> for OperationError {
     fn from(error: WriteError) -> Self {
         match error {
@@ -161,12 +151,6 @@ impl From<ReadError> for OperationError {
             ReadError::BucketChanged => Self::BucketChanged,
             other => Self::Read(other),
         }
-    }
-}
-
-impl From<CatalogError> for OperationError {
-    fn from(error: CatalogError) -> Self {
-        Self::Catalog(error)
     }
 }
 

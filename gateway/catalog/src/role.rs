@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// What a key may do with the buckets that it is valid for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum Role {
     /// Everything.
     Admin,
@@ -25,12 +26,7 @@ impl Role {
 
     /// The name in the admin API and in tables.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Admin => "admin",
-            Self::ReadWrite => "read-write",
-            Self::ReadOnly => "read-only",
-            Self::ByPolicy => "by-policy",
-        }
+        self.into_str()
     }
 }
 

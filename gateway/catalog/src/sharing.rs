@@ -157,7 +157,7 @@ mod tests {
         let mut shared = record.clone();
         for ownership in [None, Some(ObjectOwnership::ObjectWriter)]
             .into_iter()
-            .chain(ObjectOwnership::ALL.map(Some))
+            .chain(ObjectOwnership::ALL.iter().copied().map(Some))
         {
             let list = AccessList::new("a", Vec::new());
             let sharing = Sharing { ownership, list };

@@ -9,7 +9,6 @@ use ringfort_s3::names::BucketName;
 use ringfort_types::event::KeyEvent;
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -18,7 +17,8 @@ use tokio::time::{Instant, timeout_at};
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// A place between two events of a feed. Its text is opaque to clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{bucket}-{}-{}-{}-{skipped}", since.0, next.era.0, next.batch)]
 pub struct Cursor {
     bucket: BucketId,
     /// When the feed was turned on.
@@ -48,22 +48,6 @@ impl Cursor {
             skipped: fields.next()?.parse().ok()?,
         };
         fields.next().is_none().then_some(cursor)
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            bucket,
-            since,
-            next,
-            skipped,
-        } = self;
-        write!(
-            f,
-            "{bucket}-{}-{}-{}-{skipped}",
-            since.0, next.era.0, next.batch
-        )
     }
 }
 

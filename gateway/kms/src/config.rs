@@ -4,7 +4,6 @@ use crate::error::KmsError;
 use crate::name::KeyName;
 use ringfort_http_client::HttpClient;
 use ringfort_wire::blocking::spawn_blocking;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -41,7 +40,8 @@ impl Default for KmsConfig {
 }
 
 /// How to reach a transit engine.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("VaultConfig({address}, {mount})")]
 pub struct VaultConfig {
     /// The server's URL, without a trailing slash.
     pub address: String,
@@ -57,16 +57,11 @@ pub struct VaultConfig {
     pub http: Arc<dyn HttpClient>,
 }
 
-impl fmt::Debug for VaultConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "VaultConfig({}, {})", self.address, self.mount)
-    }
-}
-
 type ReadText = dyn Fn() -> Result<String, String> + Send;
 
 /// A secret that is read again for each use, so an operator can replace it without a restart.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SecretText(..)")]
 pub struct SecretText(Arc<Mutex<ReadText>>);
 
 impl SecretText {
@@ -91,11 +86,5 @@ impl SecretText {
             Ok(Err(_)) | Err(_) => "reading it takes too long".to_owned(),
         };
         Err(KmsError::Unavailable(format!("cannot use {what}: {why}")))
-    }
-}
-
-impl fmt::Debug for SecretText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SecretText(..)")
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::error::KmsError;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 const MASTER: &str = "master";
 pub(crate) const CHARS_MAX: usize = 64;
@@ -10,6 +9,7 @@ pub(crate) const CHARS_MAX: usize = 64;
 /// A key's name. It is safe in a URL's path, a register's name and a line of a key file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
+#[derive(derive_more::Display)]
 pub struct KeyName(String);
 
 impl KeyName {
@@ -69,12 +69,6 @@ impl TryFrom<String> for KeyName {
             "the name of a KMS key has 1 to {CHARS_MAX} letters, digits, hyphens, underscores and dots, and begins and ends \
              with a letter or digit"
         )))
-    }
-}
-
-impl fmt::Display for KeyName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

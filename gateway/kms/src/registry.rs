@@ -5,7 +5,6 @@ use crate::name::KeyName;
 use crate::secret_key::Fingerprint;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// Vault can rotate on a schedule, so a record forgets its oldest generations, the unused and retired ones first.
 /// Their envelopes still open.
@@ -58,7 +57,8 @@ pub struct Generation {
 }
 
 /// All that is needed to find a generation's material.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, derive_more::Display)]
+#[display("the KMS key {name} (generation {generation}, fingerprint {fingerprint})")]
 pub struct KeyVersion {
     /// The key's name.
     pub name: KeyName,
@@ -165,15 +165,5 @@ impl KeyVersion {
         };
         let version = wrapped.ciphertext.split(':').nth(1)?;
         version.strip_prefix('v')?.parse().ok()
-    }
-}
-
-impl fmt::Display for KeyVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, generation, fingerprint) = (&self.name, self.generation, self.fingerprint);
-        write!(
-            f,
-            "the KMS key {name} (generation {generation}, fingerprint {fingerprint})"
-        )
     }
 }

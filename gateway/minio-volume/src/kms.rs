@@ -12,11 +12,11 @@ use ring::aead::{AES_256_GCM, Aad, Algorithm, CHACHA20_POLY1305, LessSafeKey, No
 use ring::hmac;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{Error, ErrorKind, Result};
 
 /// The key in `MINIO_KMS_SECRET_KEY`.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("KmsKey {{ .. }}")]
 pub struct KmsKey {
     pub secret: [u8; 32],
 }
@@ -28,12 +28,6 @@ impl KmsKey {
         let secret = secret.and_then(|it| it.try_into().ok());
         let secret = secret.ok_or_else(|| bad_key("is not NAME:KEY, with 32 bytes in Base64"))?;
         Ok(Self { secret })
-    }
-}
-
-impl fmt::Debug for KmsKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KmsKey").finish_non_exhaustive()
     }
 }
 

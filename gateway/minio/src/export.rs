@@ -29,7 +29,8 @@ pub struct ExportError {
 }
 
 /// MinIO's identities by name, with their secrets.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("IamExport {{ .. }}")]
 pub struct IamExport {
     pub(crate) policies: BTreeMap<String, Value>,
     pub(crate) users: BTreeMap<String, User>,
@@ -146,12 +147,6 @@ impl IamExport {
         unpack(zip)
             .and_then(read)
             .map_err(|why| ExportError { kind: "iam", why })
-    }
-}
-
-impl fmt::Debug for IamExport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IamExport").finish_non_exhaustive()
     }
 }
 

@@ -4,7 +4,8 @@ use serde::Serialize;
 use std::fmt;
 
 /// Something that is missing or different here. It never contains a secret.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
+#[display("{item}: {reason}")]
 pub struct Omission {
     /// What it is, such as `user bob`.
     pub item: String,
@@ -28,11 +29,5 @@ impl Omission {
             is_note: true,
             ..Self::skipped(item, reason)
         }
-    }
-}
-
-impl fmt::Display for Omission {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.item, self.reason)
     }
 }

@@ -189,7 +189,7 @@ mod tests {
 
         assert_field(begun().with_checksum(None), "None");
         let names = "Crc32 Crc32c Crc64Nvme Sha1 Sha256 Sha512 Md5 XxHash64 XxHash3 XxHash128";
-        for (algorithm, name) in ChecksumAlgorithm::ALL.into_iter().zip(names.split(' ')) {
+        for (algorithm, name) in ChecksumAlgorithm::ALL.iter().copied().zip(names.split(' ')) {
             let invocation = begun().with_checksum(Some((algorithm, ChecksumType::FullObject)));
             assert_field(invocation, &format!("Some(({name}, FullObject))"));
         }

@@ -2,7 +2,6 @@
 
 use crate::RemoteError;
 use http::Uri;
-use std::fmt;
 use std::sync::Arc;
 
 /// Returns Unix time in milliseconds.
@@ -20,7 +19,8 @@ pub struct RemoteConfig {
 }
 
 /// An access key.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Credentials({access_key})")]
 pub struct Credentials {
     /// Its id.
     pub access_key: String,
@@ -28,12 +28,6 @@ pub struct Credentials {
     pub secret_key: String,
     /// The token of a temporary key.
     pub session_token: Option<String>,
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Credentials({})", self.access_key)
-    }
 }
 
 /// Where requests go, and the region that they are signed for.

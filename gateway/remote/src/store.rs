@@ -16,7 +16,6 @@ use ringfort_s3::xml::tree::Element;
 use ringfort_tls::Trust;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32};
@@ -38,7 +37,8 @@ const CLOCK_SKEW_MAX_MS: u64 = 120_000;
 const CLOCK_CORRECTION_MAX_MS: u64 = 36_525 * 86_400_000;
 
 /// Another S3 store. Clones share connections, and what has been learned about the store.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("RemoteStore({})", _0.default_route.origin)]
 pub struct RemoteStore(Arc<Shared>);
 
 struct Shared {
@@ -51,12 +51,6 @@ struct Shared {
     clock_offset_ms: AtomicI64,
     calls: AtomicU32,
     is_minio: AtomicBool,
-}
-
-impl fmt::Debug for RemoteStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RemoteStore({})", self.0.default_route.origin)
-    }
 }
 
 impl RemoteStore {

@@ -37,7 +37,8 @@ pub enum RequestedAcl {
 }
 
 /// S3's predefined ACLs (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#canned-acl>).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::EnumString)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum CannedAcl {
     /// Only the owner has access.
     Private,
@@ -58,29 +59,9 @@ pub enum CannedAcl {
 }
 
 impl CannedAcl {
-    const ALL: [Self; 8] = [
-        Self::Private,
-        Self::PublicRead,
-        Self::PublicReadWrite,
-        Self::AuthenticatedRead,
-        Self::AwsExecRead,
-        Self::BucketOwnerRead,
-        Self::BucketOwnerFullControl,
-        Self::LogDeliveryWrite,
-    ];
-
     /// Returns the name of this canned ACL, as it appears in `x-amz-acl`.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Private => "private",
-            Self::PublicRead => "public-read",
-            Self::PublicReadWrite => "public-read-write",
-            Self::AuthenticatedRead => "authenticated-read",
-            Self::AwsExecRead => "aws-exec-read",
-            Self::BucketOwnerRead => "bucket-owner-read",
-            Self::BucketOwnerFullControl => "bucket-owner-full-control",
-            Self::LogDeliveryWrite => "log-delivery-write",
-        }
+        self.into_str()
     }
 
     /// Parses the name of a canned (predefined) ACL, such as `public-read`.
@@ -88,8 +69,8 @@ impl CannedAcl {
     /// # Errors
     /// `InvalidArgument` for an unknown name.
     pub fn parse(name: &str) -> Result<Self, S3Error> {
-        let found = Self::ALL.into_iter().find(|known| known.name() == name);
-        found.ok_or_else(|| S3Error::invalid_argument("Invalid canned ACL", CANNED, name))
+        name.parse()
+            .map_err(|_| S3Error::invalid_argument("Invalid canned ACL", CANNED, name))
     }
 
     /// Returns the grants that are specific to this canned ACL. Every canned ACL also gives the owner full control, but the

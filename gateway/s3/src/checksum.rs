@@ -10,10 +10,12 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use crc_fast::CrcAlgorithm;
 use sha2::Digest as _;
 use std::hash::Hasher as _;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
 
 /// A checksum algorithm.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, EnumString, VariantArray)]
+#[strum(serialize_all = "UPPERCASE", const_into_str, ascii_case_insensitive)]
 pub enum ChecksumAlgorithm {
     /// CRC-32 as in zip.
     Crc32,
@@ -39,36 +41,14 @@ pub enum ChecksumAlgorithm {
 
 impl ChecksumAlgorithm {
     /// Every supported algorithm.
-    pub const ALL: [Self; 10] = [
-        Self::Crc32,
-        Self::Crc32c,
-        Self::Crc64Nvme,
-        Self::Sha1,
-        Self::Sha256,
-        Self::Sha512,
-        Self::Md5,
-        Self::XxHash64,
-        Self::XxHash3,
-        Self::XxHash128,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 
     /// The algorithm that S3 uses if the client chooses none.
     pub const DEFAULT: Self = Self::Crc64Nvme;
 
     /// Returns the algorithm's name in headers and documents, such as `CRC32`.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Crc32 => "CRC32",
-            Self::Crc32c => "CRC32C",
-            Self::Crc64Nvme => "CRC64NVME",
-            Self::Sha1 => "SHA1",
-            Self::Sha256 => "SHA256",
-            Self::Sha512 => "SHA512",
-            Self::Md5 => "MD5",
-            Self::XxHash64 => "XXHASH64",
-            Self::XxHash3 => "XXHASH3",
-            Self::XxHash128 => "XXHASH128",
-        }
+        self.into_str()
     }
 
     /// Returns the name of the HTTP header or trailer that carries a checksum of this algorithm.
@@ -105,16 +85,13 @@ impl ChecksumAlgorithm {
 
     /// The algorithm with this name; case-insensitive, as in S3.
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|a| a.name().eq_ignore_ascii_case(name))
+        name.parse().ok()
     }
 
     /// Returns the algorithm for a header or trailer name such as `x-amz-checksum-crc32`, ignoring case.
     pub fn from_header_name(name: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|a| a.header_name().eq_ignore_ascii_case(name))
+        let mut all = Self::ALL.iter().copied();
+        all.find(|a| a.header_name().eq_ignore_ascii_case(name))
     }
 
     /// Returns the length of this algorithm's checksums, in bytes.

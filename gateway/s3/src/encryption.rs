@@ -13,7 +13,6 @@ use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 use zeroize::Zeroizing;
 
@@ -182,7 +181,8 @@ impl FromStr for ManagedEncryption {
 }
 
 /// An encryption key that the client sends with each request (SSE-C).
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("CustomerKey(..)")]
 pub struct CustomerKey(Zeroizing<[u8; 32]>);
 
 impl CustomerKey {
@@ -243,12 +243,6 @@ impl CustomerKey {
             ));
         }
         Ok(Some(key))
-    }
-}
-
-impl fmt::Debug for CustomerKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("CustomerKey(..)")
     }
 }
 

@@ -6,12 +6,12 @@
 use super::xml::escape;
 use http::HeaderName;
 use std::borrow::Cow;
-use std::fmt;
 
 pub use super::error_code::ErrorCode;
 
 /// An S3 error response. No other error type deals with HTTP statuses or XML.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{}: {message}", code.as_str())]
 pub struct S3Error {
     /// The S3 error code, which also determines the HTTP status.
     pub code: ErrorCode,
@@ -124,12 +124,6 @@ fn element(xml: &mut String, name: &str, text: &str) {
 impl From<ErrorCode> for S3Error {
     fn from(code: ErrorCode) -> Self {
         Self::new(code)
-    }
-}
-
-impl fmt::Display for S3Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code.as_str(), self.message)
     }
 }
 

@@ -5,10 +5,9 @@
 //! quotes. The `condition` module decides how a match affects a request.
 
 use md5::{Digest as _, Md5};
-use std::fmt;
 
 /// An entity tag without its quotes.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, derive_more::Display)]
 pub struct ETag(String);
 
 impl ETag {
@@ -44,12 +43,6 @@ impl ETag {
         let mut md5 = [0; 16];
         hex::decode_to_slice(&self.0, &mut md5).ok()?;
         Some(md5)
-    }
-}
-
-impl fmt::Display for ETag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -7,7 +7,6 @@ use super::alias::{self, Alias};
 use super::error::{ErrorCode, S3Error};
 use super::percent;
 use ringfort_types::id::ObjectKey;
-use std::fmt;
 
 /// A bucket's name by S3's rules
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/bucketnamingrules.html>).
@@ -17,7 +16,8 @@ use std::fmt;
 /// - not the suffix `-s3alias`, which is kept for [aliases](Alias). Only [`BucketName::parse_addressed`] admits those.
 ///
 /// AWS [reserves](Self::is_reserved_by_aws) further prefixes and suffixes. This type accepts those, because other stores do.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug)]
+#[debug("{_0:?}")]
 pub struct BucketName(String);
 
 const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
@@ -60,18 +60,6 @@ impl BucketName {
     /// The bucket's ARN, as used in policies.
     pub fn arn(&self) -> String {
         format!("arn:aws:s3:::{}", self.0)
-    }
-}
-
-impl fmt::Display for BucketName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for BucketName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
     }
 }
 

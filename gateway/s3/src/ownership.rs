@@ -3,12 +3,14 @@
 
 use super::error::S3Error;
 use http::HeaderMap;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 /// The header that sets the object ownership in CreateBucket.
 pub const OBJECT_OWNERSHIP: &str = "x-amz-object-ownership";
 
 /// Who owns the objects in a bucket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, IntoStaticStr, EnumString, VariantArray)]
+#[strum(const_into_str)]
 pub enum ObjectOwnership {
     /// The bucket's owner owns everything, and ACLs are disabled.
     #[default]
@@ -21,24 +23,16 @@ pub enum ObjectOwnership {
 
 impl ObjectOwnership {
     /// Every ownership setting.
-    pub const ALL: [Self; 3] = [
-        Self::BucketOwnerEnforced,
-        Self::BucketOwnerPreferred,
-        Self::ObjectWriter,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns the setting's name in S3's headers and XML.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::BucketOwnerEnforced => "BucketOwnerEnforced",
-            Self::BucketOwnerPreferred => "BucketOwnerPreferred",
-            Self::ObjectWriter => "ObjectWriter",
-        }
+        self.into_str()
     }
 
     /// The value with this name.
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|known| known.name() == name)
+        name.parse().ok()
     }
 
     /// Parses the object ownership that a CreateBucket request chooses, if any.
@@ -78,7 +72,7 @@ mod tests {
             ObjectOwnership::from_headers(&HeaderMap::new()).unwrap(),
             None
         );
-        for known in ObjectOwnership::ALL {
+        for &known in ObjectOwnership::ALL {
             assert_eq!(chosen(known.name()), Ok(Some(known)));
         }
         assert_eq!(chosen("objectwriter"), Err(ErrorCode::InvalidArgument));

@@ -3,13 +3,14 @@
 
 use crate::lifecycle::{Filter, FilterPlace};
 use crate::switched_off::{DisabledOptions, REPLICATION_OPTIONS};
+use derive_more::Display;
 use ringfort_policy::Permission;
 use ringfort_types::extensions::{Extension, Extensions, encode};
 use ringfort_types::labels::Tags;
 use ringfort_types::manifest::DecodeError;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 /// The header that says whether a version has been replicated, or is a replica.
 pub const STATUS_HEADER: &str = "x-amz-replication-status";
@@ -78,7 +79,10 @@ pub struct ReplicationRule {
 }
 
 /// A bucket in a remote store that receives replicas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display,
+)]
+#[display("{remote}/{bucket}")]
 pub struct ReplicationDestination {
     /// The name under which the remote store is configured in this cluster.
     pub remote: String,
@@ -103,12 +107,6 @@ impl ReplicationDestination {
     /// Returns the name under which this destination subscribes to the source bucket's change feed (its log of changes).
     pub fn subscription(&self) -> String {
         format!("{}/{self}", Self::SUBSCRIPTION_KIND)
-    }
-}
-
-impl fmt::Display for ReplicationDestination {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.remote, self.bucket)
     }
 }
 
@@ -232,54 +230,45 @@ impl ReplicationRule {
 }
 
 /// An operation by which another Ringfort cluster replicates into a bucket of this one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, EnumString, VariantArray)]
+#[strum(const_into_str)]
 pub enum ReplicaOperation {
     /// Lists the key's newest versions.
+    #[strum(serialize = "ListReplicas")]
     List,
     /// Uploads a section of a large object's body. The sections are invisible to clients, and a later [`Self::Object`] request
     /// creates the version from them.
+    #[strum(serialize = "ReplicatePiece")]
     Piece,
     /// Adds an object to the key's versions.
+    #[strum(serialize = "ReplicateObject")]
     Object,
     /// Adds a delete marker to the key's versions.
+    #[strum(serialize = "ReplicateDeleteMarker")]
     Marker,
     /// Changes a version's tags and lock.
+    #[strum(serialize = "ReplicateLabels")]
     Labels,
     /// Removes a version.
+    #[strum(serialize = "ReplicateDelete")]
     Remove,
     /// Makes a version's content current again, by adding a duplicate of it as the key's newest version. This is needed when an
     /// older version arrived later by replication, and displaced it as the current version.
+    #[strum(serialize = "ReinstateVersion")]
     Reinstate,
     /// Exchanges failover roles, such as primary or secondary. The sender reports the role of its bucket, and learns the role of
     /// this bucket. The exchange itself changes neither role.
+    #[strum(serialize = "ExchangeRoles")]
     Role,
 }
 
 impl ReplicaOperation {
     /// Every replica operation.
-    pub const ALL: [Self; 8] = [
-        Self::List,
-        Self::Piece,
-        Self::Object,
-        Self::Marker,
-        Self::Labels,
-        Self::Remove,
-        Self::Reinstate,
-        Self::Role,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns the operation's name in the query, in logs and in metrics.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::List => "ListReplicas",
-            Self::Piece => "ReplicatePiece",
-            Self::Object => "ReplicateObject",
-            Self::Marker => "ReplicateDeleteMarker",
-            Self::Labels => "ReplicateLabels",
-            Self::Remove => "ReplicateDelete",
-            Self::Reinstate => "ReinstateVersion",
-            Self::Role => "ExchangeRoles",
-        }
+        self.into_str()
     }
 
     /// Returns the policy actions that the sender needs for this operation.
@@ -296,6 +285,6 @@ impl ReplicaOperation {
 
     /// The operation with this name.
     pub fn find(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.name() == name)
+        name.parse().ok()
     }
 }

@@ -5,18 +5,13 @@
 use aws_lc_rs::{digest, hmac};
 
 /// An incremental hash.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Sha256")]
 pub(crate) struct Sha256(digest::Context);
 
 impl Default for Sha256 {
     fn default() -> Self {
         Self(digest::Context::new(&digest::SHA256))
-    }
-}
-
-impl std::fmt::Debug for Sha256 {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Sha256")
     }
 }
 

@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_checksum_is_kept_and_shown_as_it_was_computed() {
-        for algorithm in ChecksumAlgorithm::ALL {
+        for &algorithm in ChecksumAlgorithm::ALL {
             let value =
                 ChecksumValue::from_bytes(algorithm, vec![7; algorithm.digest_bytes()]).unwrap();
             let stored = to_stored(&value);

@@ -65,7 +65,8 @@ pub struct Login {
 }
 
 /// A broker's address.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{host}:{port}")]
 pub struct Server {
     /// Its name or IP address; IPv6 in brackets.
     pub host: String,
@@ -77,12 +78,6 @@ impl Server {
     async fn addresses(&self) -> Result<Vec<SocketAddr>, SendError> {
         let found = Resolver::system().resolve(&self.host, self.port, LOOKUP_TIMEOUT);
         found.await.map_err(SendError::new)
-    }
-}
-
-impl fmt::Display for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
     }
 }
 

@@ -10,37 +10,27 @@ use crate::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
-use core::fmt;
 
 /// A reason not to mark an unreachable node out, and so not to rebuild its partitions elsewhere.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum Brake {
     /// The cluster keeps only one replica of each partition, so there is nothing to rebuild from.
+    #[display("it holds the only copies of its partitions, so bring it back")]
     OnlyCopy,
     /// Nodes of another zone are out, and their partitions have not been rebuilt yet.
+    #[display("nodes of another zone are out and not replaced yet")]
     OtherZone,
     /// Too few nodes would remain in service.
+    #[display("too few nodes would stay in")]
     TooManyOut,
     /// The remaining nodes could not spread replicas over as many nodes and zones as now.
+    #[display(
+        "too few nodes or zones are left to keep copies apart; add a node, or bring this one back"
+    )]
     TooFewPlaces,
     /// The disks that are left have no room for what the node holds.
+    #[display("the other disks lack the space for its data; add disks")]
     TooFewBytes,
-}
-
-impl fmt::Display for Brake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::OnlyCopy => "it holds the only copies of its partitions, so bring it back",
-            Self::OtherZone => "nodes of another zone are out and not replaced yet",
-            Self::TooManyOut => {
-                "too few nodes would stay in"
-            }
-            Self::TooFewPlaces => {
-                "too few nodes or zones are left to keep copies apart; add a node, or bring this one back"
-            }
-            Self::TooFewBytes => "the other disks lack the space for its data; add disks",
-        })
-    }
 }
 
 /// The percentage of free space that a repair may fill.

@@ -56,7 +56,7 @@ impl HealthGauges {
         for state in HealthState::ALL {
             gauge!(STATE, "state" => state.name()).set(u8::from(state == report.state));
         }
-        for kind in ClaimKind::ALL {
+        for &kind in ClaimKind::ALL {
             for state in ClaimState::ALL {
                 let is_so = |claim: &&Claim| (claim.kind, claim.state) == (kind, state);
                 gauge!(CLAIMS, "kind" => kind.name(), "state" => state.name())

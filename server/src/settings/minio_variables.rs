@@ -21,14 +21,8 @@ const ROOT_KEYS: [(&str, &str); 2] = [
 ];
 
 /// The variables that have a value, and that nobody has taken yet.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::From)]
 pub(crate) struct MinioVariables(BTreeMap<String, String>);
-
-impl From<BTreeMap<String, String>> for MinioVariables {
-    fn from(variables: BTreeMap<String, String>) -> Self {
-        Self(variables)
-    }
-}
 
 impl MinioVariables {
     pub(crate) fn of_process() -> Self {

@@ -146,18 +146,14 @@ pub(crate) fn open(
 }
 
 /// Why one attempt to open a disk has stopped.
+#[derive(derive_more::From)]
 enum Stop {
     /// The index cannot be trusted, for this reason.
     Doubt(String),
     /// A rebuild has found damage, about which the old index knows more than the log.
     KeepIndex,
+    #[from]
     Failed(EngineError),
-}
-
-impl From<EngineError> for Stop {
-    fn from(error: EngineError) -> Self {
-        Self::Failed(error)
-    }
 }
 
 struct Recovery {

@@ -7,12 +7,12 @@ use super::segment::file::HEADER_LEN;
 use super::store::SegmentState;
 use ringfort_ring::invariant;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 
 /// A disk's segments by number. Dereferences to a map for reading. Changes go through methods, which keep the totals and the set
 /// of changed segments up to date.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, derive_more::Deref)]
 pub struct Segments {
+    #[deref]
     all: BTreeMap<u64, SegmentState>,
     changed: BTreeSet<u64>,
     totals: Totals,
@@ -56,14 +56,6 @@ impl Totals {
         let written = segment.end.saturating_sub(HEADER_LEN);
         self.written_bytes -= written;
         self.shared_bytes -= segment.live_bytes.saturating_sub(written);
-    }
-}
-
-impl Deref for Segments {
-    type Target = BTreeMap<u64, SegmentState>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.all
     }
 }
 

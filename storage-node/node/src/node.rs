@@ -122,7 +122,8 @@ pub enum NodeStartError {
 }
 
 /// A storage node. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Node({})", inner.config.name)]
 pub struct Node {
     inner: Arc<Inner>,
 }
@@ -148,12 +149,6 @@ struct Inner {
     gateway_reports: GatewayReports,
     started: Instant,
     pulse: Pulse,
-}
-
-impl std::fmt::Debug for Node {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Node({})", self.inner.config.name)
-    }
 }
 
 impl Node {

@@ -181,7 +181,7 @@ fn a_claim_that_needs_action_is_never_reported_as_healthy() {
 
 #[test]
 fn names_in_metrics_are_those_in_json() {
-    for kind in ClaimKind::ALL {
+    for &kind in ClaimKind::ALL {
         assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
     }
     for state in ClaimState::ALL {

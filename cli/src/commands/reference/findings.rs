@@ -13,7 +13,7 @@ A finding that follows from another problem names that in `caused_by`, and ends 
 pub(super) fn page() -> String {
     let outages = names(&OUTAGES.concat());
     let mut page = format!("{INTRODUCTION} An *outage* is any of\n{outages}.\n");
-    for claim in ClaimKind::ALL {
+    for &claim in ClaimKind::ALL {
         page += &format!("\n## `{}`\n\n", claim.name());
         page += "| Code | Meaning | What to do | Can follow from |\n|---|---|---|---|\n";
         let rows = FindingCode::ALL.iter().map(|code| code.definition());

@@ -27,6 +27,8 @@ endpoints! {
 /// What a key may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum KeyRole {
     /// Everything, buckets included.
     Admin,
@@ -41,12 +43,7 @@ pub enum KeyRole {
 impl KeyRole {
     /// As it is written.
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Admin => "admin",
-            Self::ReadWrite => "read-write",
-            Self::ReadOnly => "read-only",
-            Self::ByPolicy => "by-policy",
-        }
+        self.into_str()
     }
 }
 
@@ -89,7 +86,8 @@ pub struct CreateKey {
 }
 
 /// A key just made, with its secret.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, derive_more::Debug)]
+#[debug("CreatedKey {{ access_key: {access_key:?}, .. }}")]
 pub struct CreatedKey {
     /// Its public half.
     pub access_key: String,
@@ -103,14 +101,6 @@ pub struct CreatedKey {
     pub role: KeyRole,
     /// Only these buckets; `None`: all.
     pub buckets: Option<Vec<String>>,
-}
-
-impl std::fmt::Debug for CreatedKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("CreatedKey")
-            .field("access_key", &self.access_key)
-            .finish_non_exhaustive()
-    }
 }
 
 /// The new secret of a key.

@@ -57,10 +57,13 @@ fn only_long_chunks_go_without_a_checksum() {
 
 #[test]
 fn type_numbers_are_never_used_again() {
-    let numbers: Vec<u8> = FrameType::ALL.map(FrameType::number).to_vec();
+    let numbers: Vec<u8> = (0..=u8::MAX)
+        .filter_map(FrameType::from_repr)
+        .map(FrameType::number)
+        .collect();
     assert_eq!(numbers, [1, 2, 3, 4, 5, 6, 7, 8]);
-    assert_eq!(FrameType::of_number(0), None);
-    assert_eq!(FrameType::of_number(9), None);
+    assert_eq!(FrameType::from_repr(0), None);
+    assert_eq!(FrameType::from_repr(9), None);
 }
 
 #[test]
@@ -122,7 +125,7 @@ proptest! {
         payload in proptest::collection::vec(any::<u8>(), 0..300),
     ) {
         let label = Label {
-            frame_type: FrameType::of_number(number).unwrap(), kind, id, deadline_ms, era: Era(era),
+            frame_type: FrameType::from_repr(number).unwrap(), kind, id, deadline_ms, era: Era(era),
         };
         let frame = Frame::new(label, &body, payload.clone().into()).unwrap();
         let header = Header::decode(&header_of(&frame)).unwrap();

@@ -36,7 +36,10 @@ pub enum LinkChunkReply {
 }
 
 /// Why a disk cannot link a chunk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum LinkObstacle {
     /// The disk does not hold the source.
     Missing,
@@ -53,12 +56,6 @@ pub enum LinkObstacle {
 impl LinkObstacle {
     /// Its name in logs and metrics.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Missing => "missing",
-            Self::Different => "different",
-            Self::Damaged => "damaged",
-            Self::Compacting => "compacting",
-            Self::Level => "level",
-        }
+        self.into_str()
     }
 }

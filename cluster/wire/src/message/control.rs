@@ -134,7 +134,9 @@ pub enum Role {
 }
 
 /// Become a member. Sent over a connection that shows no certificate yet.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+// Omits the secret, to keep it out of logs.
+#[debug("JoinRequest {{ role: {role:?}, id: {id:?}, name: {name:?}, address: {address:?}, .. }}")]
 pub struct JoinRequest {
     /// The token's secret; it can be used once.
     pub secret: [u8; 32],
@@ -152,18 +154,6 @@ pub struct JoinRequest {
     pub disks: Vec<(DiskId, u64)>,
     /// A PKCS #10 certificate signing request, DER.
     pub csr: Vec<u8>,
-}
-
-impl std::fmt::Debug for JoinRequest {
-    /// Omits the secret, to keep it out of logs.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinRequest")
-            .field("role", &self.role)
-            .field("id", &self.id)
-            .field("name", &self.name)
-            .field("address", &self.address)
-            .finish_non_exhaustive()
-    }
 }
 
 /// The answer to a Join.

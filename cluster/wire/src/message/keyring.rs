@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// One generation of a built-in key.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Debug)]
+#[debug("KeyringEntry({name}, {generation})")]
 pub struct KeyringEntry {
     /// The key's name.
     pub name: String,
@@ -11,12 +12,6 @@ pub struct KeyringEntry {
     pub generation: u32,
     /// The secret.
     pub material: [u8; 32],
-}
-
-impl std::fmt::Debug for KeyringEntry {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "KeyringEntry({}, {})", self.name, self.generation)
-    }
 }
 
 /// Identifies a list of entries.

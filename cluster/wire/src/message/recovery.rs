@@ -140,9 +140,11 @@ impl RestoreMark {
 pub struct FetchAuthorityRequest {}
 
 /// The answer to a FetchAuthority.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+// Omits the key, to keep it out of logs.
 pub enum FetchAuthorityReply {
     /// The node holds it.
+    #[debug("Held")]
     Held {
         /// The authority's key, PKCS #8, PEM.
         key: String,
@@ -153,14 +155,4 @@ pub enum FetchAuthorityReply {
     },
     /// This node does not hold it, or the caller may not have it. The text says which.
     Refused(String),
-}
-
-impl std::fmt::Debug for FetchAuthorityReply {
-    /// Omits the key, to keep it out of logs.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Held { .. } => f.write_str("Held"),
-            Self::Refused(why) => f.debug_tuple("Refused").field(why).finish(),
-        }
-    }
 }

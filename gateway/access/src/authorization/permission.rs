@@ -181,7 +181,10 @@ mod tests {
                 Operation::PutConfiguration(it),
             ]
         });
-        let of_replicas = ReplicaOperation::ALL.map(Operation::Replica);
+        let of_replicas = ReplicaOperation::ALL
+            .iter()
+            .copied()
+            .map(Operation::Replica);
         Operation::served().chain(of_replicas).chain(unsupported)
     }
 

@@ -1,7 +1,6 @@
 //! The URL that names an OpenID Connect provider.
 
 use http::Uri;
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
@@ -11,7 +10,8 @@ pub(super) const NEEDS_HTTPS: &str = "must begin with https://, because the prov
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 /// A provider's URL. Invariants: nothing follows the path; it is `https://`, unless it is on this machine or plain HTTP is allowed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{url}")]
 pub struct Issuer {
     /// Without a trailing slash.
     url: String,
@@ -125,12 +125,6 @@ impl Issuer {
     pub(crate) fn discovery(&self) -> String {
         let usual = || format!("{}{DISCOVERY_PATH}", self.url);
         self.located_by.clone().unwrap_or_else(usual)
-    }
-}
-
-impl fmt::Display for Issuer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.url)
     }
 }
 

@@ -8,11 +8,11 @@ use super::fetch::{self, Failed};
 use super::jwt::{ProviderKey, UnverifiedClaims};
 use ringfort_http_client::HttpClient;
 use ringfort_kms::SecretText;
-use std::fmt;
 use std::sync::Arc;
 
 /// How to reach the API server, and which of its tokens count.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Kubernetes({issuer})")]
 pub struct Kubernetes {
     /// The issuer that the cluster's tokens name. It need not be reachable.
     pub issuer: Issuer,
@@ -24,12 +24,6 @@ pub struct Kubernetes {
     pub token: SecretText,
     /// Trusts the cluster's authority.
     pub http: Arc<dyn HttpClient>,
-}
-
-impl fmt::Debug for Kubernetes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Kubernetes({})", self.issuer)
-    }
 }
 
 impl Kubernetes {

@@ -3,7 +3,6 @@
 use crate::oidc::Issuer;
 use ringfort_catalog::ROOT_ACCOUNT;
 use ringfort_directory::Directory;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +28,8 @@ impl Default for PeopleConfig {
 }
 
 /// People from a directory.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{}", directory.address())]
 pub struct LdapPeople {
     /// Answers questions about them.
     pub directory: Arc<dyn Directory>,
@@ -44,12 +44,6 @@ impl LdapPeople {
     pub const CHECK_EVERY: Duration = Duration::from_secs(5 * 60);
     /// The default of `keys_last`.
     pub const KEYS_LAST: Duration = Duration::from_secs(86_400);
-}
-
-impl fmt::Debug for LdapPeople {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.directory.address())
-    }
 }
 
 /// People from an OpenID Connect provider. At least one of the two claims is named.

@@ -26,7 +26,8 @@ const OPERATOR: Extension<()> = Extension::new(ExtensionTag::optional(82));
 const POLICY_SOURCE: Extension<(u32, u64, String)> = Extension::new(ExtensionTag::optional(53));
 
 /// The kinds of identity that can have policies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum IdentityKind {
     /// Has access keys, and is in groups.
     User,
@@ -39,11 +40,7 @@ pub enum IdentityKind {
 impl IdentityKind {
     /// Its name in registers, ARNs and messages.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::User => "user",
-            Self::Group => "group",
-            Self::Role => "role",
-        }
+        self.into_str()
     }
 }
 

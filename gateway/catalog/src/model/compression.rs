@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// Which of a bucket's new objects are compressed, if their bytes shrink. Its layout is on disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Compression {
     /// None.
     #[default]
@@ -18,16 +19,6 @@ impl Compression {
     /// Whether it applies to an object.
     pub fn covers(self, is_encrypted: bool) -> bool {
         self == Self::EncryptedToo || self == Self::On && !is_encrypted
-    }
-}
-
-impl std::fmt::Display for Compression {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(match self {
-            Self::Off => "off",
-            Self::On => "on",
-            Self::EncryptedToo => "encrypted-too",
-        })
     }
 }
 

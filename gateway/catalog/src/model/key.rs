@@ -6,14 +6,15 @@ use crate::role::Role;
 use ringfort_policy::{Permission, Policy, account_id};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 /// The account of the first key, and of every key that names no other.
 pub const ROOT_ACCOUNT: &str = "root";
 
 /// An access key.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+// Without the secret: it must not reach a log.
+#[debug("AccessKey {{ id: {id:?}, owner: {owner:?}, role: {role:?}, .. }}")]
 pub struct AccessKey {
     /// Its public half.
     pub id: String,
@@ -138,17 +139,6 @@ impl AccessKey {
         self.terms.expires_ms.is_some()
             || self.terms.policy.is_some()
             || role.is_some_and(|role| role.is_limited)
-    }
-}
-
-impl fmt::Debug for AccessKey {
-    /// Without the secret: it must not reach a log.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AccessKey")
-            .field("id", &self.id)
-            .field("owner", &self.owner)
-            .field("role", &self.role)
-            .finish_non_exhaustive()
     }
 }
 

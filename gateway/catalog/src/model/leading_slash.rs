@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// What a store makes of the key `/a`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum LeadingSlash {
     /// It is another key than `a`, as on AWS.
     Keep,
@@ -15,15 +16,6 @@ pub enum LeadingSlash {
 impl LeadingSlash {
     /// Why a store that drops slashes refuses to copy such a key from another store.
     pub const UNREACHABLE: &str = "The key begins with a slash, which this store drops, so no client could read the object. Rename it at its source, or copy it to a store that was created with --leading-slash keep.";
-}
-
-impl std::fmt::Display for LeadingSlash {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(match self {
-            Self::Keep => "keep",
-            Self::Drop => "drop",
-        })
-    }
 }
 
 impl std::str::FromStr for LeadingSlash {

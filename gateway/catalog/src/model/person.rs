@@ -1,9 +1,9 @@
 //! People: users whom a directory or an OpenID Connect provider vouches for (docs/internals/design/people.md).
 
 use super::dn::dn_key;
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
-use std::fmt;
 use std::str::FromStr;
 
 /// How many of the provider's groups a person may be in. Active Directory allows about as many.
@@ -15,26 +15,32 @@ pub const PERSON_TEXT_BYTES_MAX: usize = 1_024;
 const REREAD_PAUSED_AFTER_MS: u64 = 1_000;
 
 /// Who vouches for a person.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Display)]
 pub enum Provider {
     /// The LDAP directory.
+    #[display("ldap")]
     Ldap,
     /// An OpenID Connect provider, by its URL without the scheme.
     OpenId(String),
 }
 
 /// Why the provider does not vouch for a person now. Their keys and sessions stop until it does again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display)]
 pub enum Suspension {
     /// An import brought the person, and the provider has not confirmed them yet.
+    #[display("not confirmed by the provider since the import")]
     Unconfirmed,
     /// The directory has no such entry, or its filter excludes it.
+    #[display("not found in the directory")]
     Missing,
     /// The directory has disabled the account.
+    #[display("disabled in the directory")]
     Disabled,
     /// The person is in too many groups to store them all.
+    #[display("in too many groups")]
     TooManyGroups,
     /// The person's last token lacked a claim, or a policy that it named has been deleted.
+    #[display("the last token lacked a claim, or named a deleted policy")]
     BadClaims,
 }
 
@@ -77,11 +83,13 @@ pub struct TokenFacts {
 }
 
 /// Names one of the provider's groups. Its members are in the group that has this link.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 pub enum GroupLink {
     /// A group of the directory, by its DN. Written as `ldap:DN`.
+    #[display("ldap:{_0}")]
     Ldap(String),
     /// A value of the groups claim. Written as `oidc:VALUE`.
+    #[display("oidc:{_0}")]
     Claim(String),
 }
 
@@ -220,36 +228,6 @@ impl FromStr for GroupLink {
                 "{text:?} names no group of a provider: write ldap:DN, as in ldap:cn=staff,dc=example,dc=com, or oidc:VALUE for a value of the groups claim"
             )),
         }
-    }
-}
-
-impl fmt::Display for GroupLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ldap(dn) => write!(f, "ldap:{dn}"),
-            Self::Claim(value) => write!(f, "oidc:{value}"),
-        }
-    }
-}
-
-impl fmt::Display for Provider {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ldap => f.write_str("ldap"),
-            Self::OpenId(issuer) => f.write_str(issuer),
-        }
-    }
-}
-
-impl fmt::Display for Suspension {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unconfirmed => "not confirmed by the provider since the import",
-            Self::Missing => "not found in the directory",
-            Self::Disabled => "disabled in the directory",
-            Self::TooManyGroups => "in too many groups",
-            Self::BadClaims => "the last token lacked a claim, or named a deleted policy",
-        })
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) async fn complete_multipart_upload(
 fn expected_object(headers: &HeaderMap) -> Result<ExpectedObject, S3Error> {
     let text =
         |name: &str| Some(String::from_utf8_lossy(headers.get(name)?.as_bytes()).into_owned());
-    let algorithms = ChecksumAlgorithm::ALL.into_iter();
+    let algorithms = ChecksumAlgorithm::ALL.iter().copied();
     Ok(ExpectedObject {
         checksum_type: multipart_checksum_type(headers)?,
         size: text("x-amz-mp-object-size"),
@@ -70,7 +70,7 @@ fn expected_object(headers: &HeaderMap) -> Result<ExpectedObject, S3Error> {
 
 /// Removes the checksum headers, which describe the new object and not the request's XML body.
 pub(super) fn remove_object_checksums(headers: &mut HeaderMap) {
-    for algorithm in ChecksumAlgorithm::ALL {
+    for &algorithm in ChecksumAlgorithm::ALL {
         headers.remove(algorithm.header_name());
     }
 }

@@ -34,15 +34,11 @@ pub(super) struct OutgoingBody {
     _held: Option<RequestGuards>,
 }
 
+#[derive(derive_more::AsRef)]
 struct LastBytes {
+    #[as_ref([u8])]
     bytes: Bytes,
     _request: Answering,
-}
-
-impl AsRef<[u8]> for LastBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 /// The guards that count a request as in progress until its response has ended.

@@ -24,7 +24,8 @@ const LEASE: Duration = Duration::from_secs(20);
 const TIER_READS_PER_PASS: u64 = 8;
 
 /// The set of things that a pass checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 enum Task {
     Suspicions,
     Losses,
@@ -34,11 +35,7 @@ enum Task {
 
 impl Task {
     const fn name(self) -> &'static str {
-        match self {
-            Self::Suspicions => "suspicions",
-            Self::Losses => "losses",
-            Self::Versions => "versions",
-        }
+        self.into_str()
     }
 
     const fn prefix(self) -> &'static str {

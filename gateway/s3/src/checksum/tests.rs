@@ -67,7 +67,7 @@ fn values_of_the_wrong_form_are_refused() {
 
 #[test]
 fn only_the_kinds_that_s3_has_are_combined() {
-    for algorithm in ChecksumAlgorithm::ALL {
+    for &algorithm in ChecksumAlgorithm::ALL {
         for checksum_type in [ChecksumType::Composite, ChecksumType::FullObject] {
             let combined = combine(algorithm, checksum_type, &[]);
             assert_eq!(combined.is_ok(), algorithm.supports(checksum_type));
@@ -113,7 +113,7 @@ proptest! {
     #[test]
     fn updates_in_pieces_are_one_update(bytes in proptest::collection::vec(any::<u8>(), 0..500), cut in any::<proptest::sample::Index>()) {
         let cut = cut.index(bytes.len() + 1);
-        for algorithm in ChecksumAlgorithm::ALL {
+        for &algorithm in ChecksumAlgorithm::ALL {
             let mut hasher = Hasher::new(algorithm);
             hasher.update(&bytes[..cut]);
             hasher.update(&bytes[cut..]);

@@ -73,7 +73,7 @@ fn row_97_a_malformed_content_md5_is_an_invalid_digest() {
 
 #[test]
 fn row_99_a_malformed_checksum_is_an_invalid_request() {
-    for algorithm in ChecksumAlgorithm::ALL {
+    for &algorithm in ChecksumAlgorithm::ALL {
         for value in [
             "",
             "AAAA",

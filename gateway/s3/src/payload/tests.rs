@@ -102,7 +102,7 @@ fn row_156_the_file_of_a_form_has_its_own_bounds() {
 
 #[test]
 fn the_chosen_checksum_takes_the_defaults_place() {
-    for algorithm in ChecksumAlgorithm::ALL {
+    for &algorithm in ChecksumAlgorithm::ALL {
         let value = checksum(algorithm, BODY);
         for payload in ["UNSIGNED-PAYLOAD", &sha256_hex(BODY)] {
             let (_, digests) = send_plain(payload, &[(algorithm.header_name(), &value)]).unwrap();
@@ -165,7 +165,7 @@ fn a_body_of_another_digest_is_refused() {
 
 #[test]
 fn row_99_a_wrong_checksum_is_a_bad_digest() {
-    for algorithm in ChecksumAlgorithm::ALL {
+    for &algorithm in ChecksumAlgorithm::ALL {
         for payload in ["UNSIGNED-PAYLOAD", &sha256_hex(BODY)] {
             let sent = send_plain(
                 payload,

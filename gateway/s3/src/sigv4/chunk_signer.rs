@@ -5,26 +5,17 @@
 
 use crate::error::{ErrorCode, S3Error};
 use crate::sha256::{Hmac, Sha256, from_hex};
-use std::fmt;
 use subtle::ConstantTimeEq;
 
 /// Checks the signatures of one body's chunks, in order.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Leaves out the signing key, which is secret.
+#[debug("ChunkSigner {{ scope: {scope:?}, time_basic: {time_basic:?}, .. }}")]
 pub struct ChunkSigner {
     signing_key: [u8; 32],
     scope: String,
     time_basic: String,
     previous_signature: String,
-}
-
-impl fmt::Debug for ChunkSigner {
-    /// Leaves out the signing key, which is secret.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChunkSigner")
-            .field("scope", &self.scope)
-            .field("time_basic", &self.time_basic)
-            .finish_non_exhaustive()
-    }
 }
 
 impl ChunkSigner {

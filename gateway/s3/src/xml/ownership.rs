@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read() {
-        for ownership in ObjectOwnership::ALL {
+        for &ownership in ObjectOwnership::ALL {
             let written = write_ownership(ownership);
             assert_eq!(read_ownership(written.as_bytes()).unwrap(), ownership);
         }

@@ -51,7 +51,8 @@ pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
         ElementEvent::Close(["Part", "LastModified" | "Size" | "ChecksumType"], _) => Ok(()),
         ElementEvent::Close(["Part", name], text) => {
             let algorithm = ChecksumAlgorithm::ALL
-                .into_iter()
+                .iter()
+                .copied()
                 .find(|known| known.element_name() == *name)
                 .ok_or_else(unexpected)?;
             let is_first = draft.checksum.is_none();

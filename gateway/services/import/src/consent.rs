@@ -5,13 +5,13 @@
 
 use crate::ImportError;
 use crate::job::Job;
+use derive_more::Display;
 use parking_lot::Mutex;
 use ringfort_admin_api::import::{ImportConsent, ImportItem, ImportSeverity};
 use ringfort_types::extensions::{Extension, Extensions, encode};
 use ringfort_types::form::ExtensionTag;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// In the job's record: the revision of the pass's report, and its consent.
 const CONSENT: Extension<(u64, Consent)> = Extension::new(ExtensionTag::optional(60));
@@ -27,7 +27,8 @@ const COUNT_MASK: u64 = (1 << 36) - 1;
 ringfort_pins::pin!("import-consent", extensions: [CONSENT, HIDDEN_KEYS]);
 
 /// Stands for one refusal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{_0:0CODE_DIGITS$x}")]
 pub(crate) struct ConsentCode(u64);
 
 impl ConsentCode {
@@ -43,12 +44,6 @@ impl ConsentCode {
 
     pub(crate) const fn count(self) -> u64 {
         self.0 & COUNT_MASK
-    }
-}
-
-impl fmt::Display for ConsentCode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:0CODE_DIGITS$x}", self.0)
     }
 }
 

@@ -6,7 +6,6 @@ use ringfort_admin_api::import::StartImport;
 use ringfort_catalog::{Catalog, ImportPages};
 use ringfort_http_client::HttpClient;
 use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
-use std::fmt;
 use std::sync::Arc;
 
 /// What a pass reads.
@@ -31,14 +30,9 @@ impl Source {
 }
 
 /// The HTTP client for sources. By default each import gets its own, with its certificate authorities.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("SourceClient {{ .. }}")]
 pub struct SourceClient(pub Option<Arc<dyn HttpClient>>);
-
-impl fmt::Debug for SourceClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SourceClient").finish_non_exhaustive()
-    }
-}
 
 impl SourceClient {
     pub(crate) fn connect(

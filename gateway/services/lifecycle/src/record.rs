@@ -2,6 +2,7 @@
 //!
 //! A claim only saves work: two gateways that apply the same rules remove the same things.
 
+use derive_more::AddAssign;
 use ringfort_catalog::{Bucket, Catalog, CatalogError, Record, Register};
 use ringfort_jobs::Lease;
 use ringfort_ring::id::Generation;
@@ -9,7 +10,6 @@ use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::ops::AddAssign;
 
 const PREFIX: &str = "lifecycle/";
 /// The extension with the digest of a job's rules. A job without it starts over whenever the generation changes.
@@ -67,7 +67,7 @@ impl Record for LifecycleJob {
 }
 
 /// What rules have removed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, AddAssign)]
 pub(crate) struct Removed {
     /// Expired objects: removed, or hidden by a delete marker.
     pub(crate) objects: u64,
@@ -90,16 +90,6 @@ impl Removed {
             ("delete-marker", self.delete_markers),
             ("upload", self.uploads),
         ]
-    }
-}
-
-impl AddAssign for Removed {
-    fn add_assign(&mut self, more: Self) {
-        self.objects += more.objects;
-        self.older_versions += more.older_versions;
-        self.delete_markers += more.delete_markers;
-        self.uploads += more.uploads;
-        self.bytes += more.bytes;
     }
 }
 

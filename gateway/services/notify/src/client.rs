@@ -9,18 +9,12 @@ use ringfort_s3::event::Dialect;
 use ringfort_s3::notification::NotificationRule;
 use ringfort_targets::{Target, TargetConfig};
 use ringfort_wire::task::boxed;
-use std::fmt;
 use std::sync::Arc;
 
 /// The HTTP client for webhooks. By default each target gets its own, with its certificate authorities.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("WebhookClient {{ .. }}")]
 pub struct WebhookClient(pub Option<Arc<dyn HttpClient>>);
-
-impl fmt::Debug for WebhookClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WebhookClient").finish_non_exhaustive()
-    }
-}
 
 /// A target's connection, and what it expects.
 pub struct TargetClient {

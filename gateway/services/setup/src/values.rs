@@ -3,7 +3,6 @@
 use ringfort_admin_api::figures::parse_bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use std::fmt;
 
 /// The keys that people expect first, in this order. All others follow alphabetically.
 #[rustfmt::skip]
@@ -13,15 +12,10 @@ const FIRST_KEYS: &[&str] = &[
 ];
 
 /// Text that no log may show.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
 #[serde(transparent)]
+#[debug("Secret(..)")]
 pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(..)")
-    }
-}
 
 /// A number of bytes, written with or without a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -24,6 +24,8 @@ pub(crate) const RENEWED_NAME: &str = "index-renewed";
 /// The open index file.
 ///
 /// Lock order: `writing`, `renewal`, `handle`.
+#[derive(derive_more::Debug)]
+#[debug("RedbIndex {{ .. }}")]
 pub(crate) struct RedbIndex {
     place: RwLock<IndexPlace>,
     /// The folder and format for the next copy of the index. It does not change while a copy is in progress.
@@ -36,12 +38,6 @@ pub(crate) struct RedbIndex {
     renewal: Mutex<Option<IndexRewrite>>,
     /// The open database. Is `None` after a failed call, until the file is reopened.
     handle: RwLock<Option<Arc<DatabaseHandle>>>,
-}
-
-impl std::fmt::Debug for RedbIndex {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RedbIndex").finish_non_exhaustive()
-    }
 }
 
 impl RedbIndex {

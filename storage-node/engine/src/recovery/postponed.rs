@@ -14,18 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// What is left to do of a recovery.
+#[derive(derive_more::Debug)]
+#[debug("PostponedRecovery {{ .. }}")]
 pub(crate) struct PostponedRecovery {
     recovery: Recovery,
     segments: Vec<Arc<SegmentFile>>,
     survey: LogSummary,
     cut: Option<Position>,
     tail: Vec<TailRecord>,
-}
-
-impl std::fmt::Debug for PostponedRecovery {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PostponedRecovery").finish_non_exhaustive()
-    }
 }
 
 impl PostponedRecovery {

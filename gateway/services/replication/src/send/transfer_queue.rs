@@ -15,7 +15,6 @@ use ringfort_types::extensions::encode;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 /// With more keys, a pass waits, so that it leaves room for events.
 const CROWDED_KEYS: usize = 1_000;
@@ -24,7 +23,11 @@ const KEYS_MAX: usize = 10_000;
 /// Further work on a key joins one of its tickets, and its bytes are not counted.
 const TICKETS_PER_KEY: usize = 8;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(
+    "{hash}-{}-{}-{}-{since_ms}-{}-{bytes}-{page}",
+    u8::from(*has_failed), position.era, position.batch, u8::from(*is_copy)
+)]
 pub(crate) struct Ticket {
     /// Of the key.
     hash: String,
@@ -82,25 +85,6 @@ impl Ticket {
             && self.since_ms <= other.since_ms
             && (self.is_copy || !other.is_copy)
             && !self.has_failed
-    }
-}
-
-impl fmt::Display for Ticket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            hash,
-            position,
-            since_ms,
-            bytes,
-            page,
-            ..
-        } = self;
-        let (has_failed, is_copy) = (u8::from(self.has_failed), u8::from(self.is_copy));
-        let FeedPosition { era, batch } = position;
-        write!(
-            f,
-            "{hash}-{has_failed}-{era}-{batch}-{since_ms}-{is_copy}-{bytes}-{page}"
-        )
     }
 }
 

@@ -11,7 +11,6 @@ use ringfort_types::catalog::first_generation;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::{BucketId, ObjectKey};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 /// The folder of the links' records.
 pub(crate) const LINKS: &str = "link/";
@@ -20,7 +19,8 @@ pub(crate) const MINUTE_MS: u64 = 60_000;
 pub(crate) const CHECK_EVERY_MS: u64 = 24 * 60 * MINUTE_MS;
 
 /// Names a link: `BUCKET/REMOTE/BUCKET`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{bucket}/{destination}")]
 pub(crate) struct LinkName {
     pub(crate) bucket: BucketName,
     pub(crate) destination: ReplicationDestination,
@@ -48,12 +48,6 @@ impl LinkName {
 
     pub(crate) fn check_register(&self) -> String {
         format!("check/{self}")
-    }
-}
-
-impl fmt::Display for LinkName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.bucket.as_str(), self.destination)
     }
 }
 

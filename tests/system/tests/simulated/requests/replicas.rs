@@ -23,7 +23,7 @@ fn a_writer_cannot_write_replicas() {
         let actions = ["s3:Replicate*", "s3:DeleteObjectVersion"];
         root.set_policy(&replicator, &actions.map(|it| statement("Allow", it, None)))
             .await;
-        for operation in ReplicaOperation::ALL {
+        for &operation in ReplicaOperation::ALL {
             let call = request("POST /bucket/key").parameter("ringfort-replica", operation.name());
             for client in [&writer, &user, &stranger, &root.anonymous()] {
                 assert_eq!(client.status(call.clone()).await, 403, "{operation:?}");
