@@ -54,19 +54,13 @@ struct StoredId {
 #[cfg(test)]
 ringfort_pins::pin_json!(Membership, StoredId);
 
-fn role_name(role: Role) -> &'static str {
-    match role {
-        Role::Node => "node",
-        Role::Gateway => "gateway",
-    }
-}
 
 impl Membership {
     /// A membership.
     pub fn new(cluster: ClusterId, role: Role, seeds: Vec<String>, admin_hash: [u8; 32]) -> Self {
         Self {
             cluster: cluster.to_string(),
-            role: role_name(role).to_owned(),
+            role: role.to_string(),
             seeds,
             admin_token_sha256: hex::encode(admin_hash),
         }
@@ -129,7 +123,7 @@ pub fn load(data: &Path, role: Role) -> Result<Option<Membership>, Failure> {
     let Some(found) = folder::read_json::<Membership>(&path(data))? else {
         return Ok(None);
     };
-    if found.role != role_name(role) {
+    if found.role != role.to_string() {
         return Err(Failure::usage(format!(
             "{} belongs to a {}: start it with `ringfort {}`, or choose another --data folder",
             data.display(),
@@ -256,7 +250,7 @@ impl Credentials {
 pub(crate) fn name(given: Option<&str>, role: Role, id: NodeId) -> String {
     match given {
         Some(name) => name.to_owned(),
-        None => format!("{}-{}", role_name(role), &id.to_string()[..8]),
+        None => format!("{role}-{}", &id.to_string()[..8]),
     }
 }
 

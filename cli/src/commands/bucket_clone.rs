@@ -108,7 +108,7 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
             ("BUCKET", |it| it.bucket.clone()),
             ("SOURCE", |it| it.source.clone()),
             ("SNAPSHOT", |it| it.snapshot.clone()),
-            ("STATE", |it| state_in_words(it.state).to_owned()),
+            ("STATE", |it| it.state.to_string()),
             ("COPIED", |it| it.progress()),
             ("ERROR", |it| it.error.clone().unwrap_or_default()),
         ];
@@ -178,7 +178,7 @@ fn print(clone: &CloneInfo) {
         outln!("prefix    {}", printable(&clone.prefix));
     }
     outln!("started   {}", moment(clone.started_ms));
-    outln!("state     {}", state_in_words(clone.state));
+    outln!("state     {}", clone.state);
     outln!("copied    {}", clone.progress());
     if let Some(error) = &clone.error {
         outln!("error     {}", printable(error));
@@ -195,11 +195,3 @@ fn print(clone: &CloneInfo) {
     }
 }
 
-const fn state_in_words(state: CloneState) -> &'static str {
-    match state {
-        CloneState::Running => "running",
-        CloneState::Incomplete => "incomplete",
-        CloneState::Done => "done",
-        CloneState::Cancelled => "cancelled",
-    }
-}

@@ -48,8 +48,9 @@ pub struct CancelClone {
 }
 
 /// How far a clone is. Its bucket is read-only until it is `done` or `cancelled`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum CloneState {
     /// The gateways work on it, or wait for the end of an outage.
     Running,

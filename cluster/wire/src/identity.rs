@@ -20,7 +20,7 @@ const CERTIFICATE_FILE: &str = "node.crt";
 
 /// What a certificate says about its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
-#[display("{id}.{}.{cluster}.{DOMAIN}", role_label(*role))]
+#[display("{id}.{role}.{cluster}.{DOMAIN}")]
 pub struct Name {
     /// The process.
     pub id: NodeId,
@@ -30,22 +30,13 @@ pub struct Name {
     pub cluster: ClusterId,
 }
 
-const fn role_label(role: Role) -> &'static str {
-    match role {
-        Role::Node => "node",
-        Role::Gateway => "gateway",
-    }
-}
 
 impl Name {
     /// Reads the form that `Display` writes, and nothing else.
     pub fn parse(text: &str) -> Option<Self> {
         let mut labels = text.split('.');
         let id = NodeId::parse(labels.next()?)?;
-        let role = labels.next()?;
-        let role = [Role::Node, Role::Gateway]
-            .into_iter()
-            .find(|known| role_label(*known) == role)?;
+        let role = labels.next()?.parse().ok()?;
         let cluster = ClusterId::parse(labels.next()?)?;
         let name = Self { id, role, cluster };
         // Only the canonical spelling counts: upper case or an extra label makes it a different name.

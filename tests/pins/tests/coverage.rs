@@ -107,8 +107,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// The types that derive `Deserialize`, except those that are encoded as another type.
 fn decoded_types(source: &str) -> impl Iterator<Item = &str> {
-    source.split("#[derive(").skip(1).filter_map(|item| {
-        let (traits, rest) = item.split_once(")]")?;
+    source.match_indices("#[derive(").filter_map(|(at, _)| {
+        let (traits, rest) = source[at..].split_once(")]")?;
         let keywords = ["struct ", "enum "].iter();
         let (attributes, definition) =
             rest.split_at(keywords.filter_map(|it| rest.find(it)).min()?);

@@ -277,7 +277,7 @@ impl Gathered {
         let seen = self.seen.as_ref().map(|(_, seen)| seen);
         let seen_node = seen.and_then(|seen| seen.nodes.iter().find(|one| one.node == entry.id));
         if let Some(seen) = seen_node {
-            watch.condition = Some(condition_name(seen.condition).to_owned());
+            watch.condition = Some(seen.condition.to_string());
             watch.since_ms = seen.since_ms;
             watch.due_ms = seen.due_ms;
             watch.flaps = seen.flaps.into();
@@ -369,14 +369,6 @@ pub(crate) fn name_of(layout: &Layout, id: NodeId) -> String {
     node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
 
-const fn condition_name(condition: NodeCondition) -> &'static str {
-    match condition {
-        NodeCondition::Up => "up",
-        NodeCondition::Suspect => "suspect",
-        NodeCondition::Down => "down",
-        NodeCondition::Returning => "returning",
-    }
-}
 
 /// The feature level, and what prevents raising it to the newest that this release supports.
 pub(crate) async fn features(coordinator: &Coordinator, layout: &Layout) -> FeatureState {

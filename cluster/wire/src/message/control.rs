@@ -7,6 +7,7 @@ use ringfort_ring::hlc::{Clock, Timestamp};
 use ringfort_ring::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId};
 use ringfort_ring::layout::Layout;
 use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString};
 
 /// Are you there?
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +126,8 @@ pub struct DiskStatus {
 }
 
 /// The role of a joining process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum Role {
     /// A storage node.
     Node,

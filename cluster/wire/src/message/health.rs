@@ -110,7 +110,8 @@ pub struct ClusterHealth {
 }
 
 /// A node's condition, based on the other nodes' reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum NodeCondition {
     /// It answers.
     Up,
