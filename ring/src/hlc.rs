@@ -46,14 +46,6 @@ impl Timestamp {
             Self(delta) => Self(self.0.saturating_add(delta)),
         }
     }
-
-    /// This timestamp moved back by `ms` milliseconds, not below zero.
-    #[must_use]
-    pub const fn minus_ms(self, ms: u64) -> Self {
-        match Self::from_ms(ms) {
-            Self(delta) => Self(self.0.saturating_sub(delta)),
-        }
-    }
 }
 
 impl fmt::Debug for Timestamp {
@@ -140,6 +132,5 @@ mod tests {
     fn far_times_saturate() {
         assert_eq!(Timestamp::from_ms(u64::MAX), Timestamp::MAX);
         assert_eq!(Timestamp::MAX.next(), Timestamp::MAX);
-        assert_eq!(Timestamp::from_ms(7).minus_ms(8), Timestamp::ZERO);
     }
 }

@@ -54,7 +54,6 @@ struct StoredId {
 #[cfg(test)]
 ringfort_pins::pin_json!(Membership, StoredId);
 
-
 impl Membership {
     /// A membership.
     pub fn new(cluster: ClusterId, role: Role, seeds: Vec<String>, admin_hash: [u8; 32]) -> Self {

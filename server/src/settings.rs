@@ -268,7 +268,7 @@ pub(crate) fn object_ownership(given: Option<&str>) -> Result<ObjectOwnership, F
     };
     ObjectOwnership::from_name(name).ok_or_else(|| {
         let names = ObjectOwnership::ALL.iter().map(|it| it.name());
-let names = names.collect::<Vec<_>>().join(", ");
+        let names = names.collect::<Vec<_>>().join(", ");
         Failure::usage(format!(
             "--default-object-ownership {name}: give one of {names}"
         ))

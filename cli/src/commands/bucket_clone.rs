@@ -194,4 +194,3 @@ fn print(clone: &CloneInfo) {
         );
     }
 }
-

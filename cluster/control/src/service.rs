@@ -31,14 +31,6 @@ use tokio::time::Instant;
 /// Carries out an encoded ChangeLayout. Returns the version that contains the change, or why it failed.
 pub type LayoutChanger = Arc<dyn Fn(Bytes) -> BoxFuture<Result<u64, ControlError>> + Send + Sync>;
 
-/// A handler that refuses every ChangeLayout.
-pub fn refuse_changes() -> LayoutChanger {
-    Arc::new(|_| {
-        let why = "this node cannot change the layout".to_owned();
-        Box::pin(async { Err(ControlError::Refused(why)) })
-    })
-}
-
 /// A node's part in the control register.
 #[derive(Clone)]
 pub struct ControlDoor {

@@ -30,7 +30,6 @@ pub struct Name {
     pub cluster: ClusterId,
 }
 
-
 impl Name {
     /// Reads the form that `Display` writes, and nothing else.
     pub fn parse(text: &str) -> Option<Self> {

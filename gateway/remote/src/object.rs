@@ -105,23 +105,11 @@ impl RemoteStore {
         ))
     }
 
-    /// GetObject for exactly these bytes.
-    ///
-    /// # Errors
-    /// See [`RemoteError`]. A range that the object does not fill is an error.
-    pub async fn get_range(
-        &self,
-        object: ObjectRef<'_>,
-        range: Range<u64>,
-    ) -> Result<ObjectBody, RemoteError> {
-        Ok(self.get_range_and_expiry(object, range).await?.0)
-    }
-
     /// GetObject for exactly these bytes, and what the store says about a lifecycle rule that will delete the object. It tells
     /// any key that may read it.
     ///
     /// # Errors
-    /// As [`RemoteStore::get_range`].
+    /// See [`RemoteError`]. A range that the object does not fill is an error.
     pub async fn get_range_and_expiry(
         &self,
         object: ObjectRef<'_>,

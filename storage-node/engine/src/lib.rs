@@ -70,7 +70,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use store::Store;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 
 pub use index::lists::is_bare;
@@ -479,11 +479,6 @@ impl Engine {
     /// runs short.
     pub fn want_room(&self) {
         self.inner.reclaimer.want_room();
-    }
-
-    /// Returns a channel whose value becomes `Some(reason)` when the disk closes for writes.
-    pub fn watch_fatal(&self) -> watch::Receiver<Option<String>> {
-        self.inner.store.gate.watch()
     }
 
     /// Runs one group commit on this thread, for a caller-driven engine. Returns whether there was any work.

@@ -7,20 +7,20 @@
 //! If the gate closes for another reason, such as a damaged index, all acknowledged data is still there, and a restart is enough.
 
 use super::types::EngineError;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::watch;
 
 /// Decides whether a disk accepts writes. The gate stays open until a failure makes further writes untrustworthy.
 #[derive(Debug)]
 pub struct WriteGate {
-    why: watch::Sender<Option<String>>,
+    why: OnceLock<String>,
     is_lost: AtomicBool,
 }
 
 impl WriteGate {
     pub fn new() -> Self {
         Self {
-            why: watch::Sender::new(None),
+            why: OnceLock::new(),
             is_lost: AtomicBool::new(false),
         }
     }
@@ -44,14 +44,7 @@ impl WriteGate {
     }
 
     fn shut(&self, why: &str) -> EngineError {
-        let closed_now = self.why.send_if_modified(|slot| {
-            let is_first = slot.is_none();
-            if is_first {
-                *slot = Some(why.to_owned());
-            }
-            is_first
-        });
-        if closed_now {
+        if self.why.set(why.to_owned()).is_ok() {
             tracing::error!(why, "a disk no longer accepts writes");
         }
         EngineError::WritesClosed {
@@ -61,7 +54,7 @@ impl WriteGate {
 
     /// Returns why the gate is closed, or `None` if it is open.
     pub fn why(&self) -> Option<String> {
-        self.why.borrow().clone()
+        self.why.get().cloned()
     }
 
     pub fn check(&self) -> Result<(), EngineError> {
@@ -69,9 +62,5 @@ impl WriteGate {
             None => Ok(()),
             Some(why) => Err(EngineError::WritesClosed { why }),
         }
-    }
-
-    pub fn watch(&self) -> watch::Receiver<Option<String>> {
-        self.why.subscribe()
     }
 }

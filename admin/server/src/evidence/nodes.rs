@@ -369,7 +369,6 @@ pub(crate) fn name_of(layout: &Layout, id: NodeId) -> String {
     node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
 
-
 /// The feature level, and what prevents raising it to the newest that this release supports.
 pub(crate) async fn features(coordinator: &Coordinator, layout: &Layout) -> FeatureState {
     let (level, newest) = (layout.level, Level::NEWEST);

@@ -70,7 +70,10 @@ async fn a_body_is_whole_or_an_error() {
 #[tokio::test(start_paused = true)]
 async fn a_range_is_exact_or_an_error() {
     let read = async |replies, wanted| {
-        let body = script(replies).0.get_range(OBJECT, wanted).await?;
+        let (body, _) = script(replies)
+            .0
+            .get_range_and_expiry(OBJECT, wanted)
+            .await?;
         Ok::<_, RemoteError>(body.try_collect::<Vec<_>>().await?.concat())
     };
     let cut = vec![range("e", "2-5", "cd"), range("e", "4-5", "ef")];

@@ -122,20 +122,20 @@ pub(crate) fn encryption(headers: &HeaderMap) -> Result<Option<ManagedEncryption
 /// `is_composite_unmarked`: the checksum of this object may be composite without saying so, as in Garage.
 pub(crate) fn checksum(headers: &HeaderMap, is_composite_unmarked: bool) -> Option<StoredChecksum> {
     ChecksumAlgorithm::ALL.iter().find_map(|&algorithm| {
-            let mut pieces = text(headers, algorithm.header_name())?.split('-');
-            let value = ChecksumValue::parse(algorithm, pieces.next()?)?;
-            let is_composite = match text(headers, "x-amz-checksum-type") {
-                Some(kind) => kind == "COMPOSITE",
-                None => {
-                    pieces.next().is_some()
-                        || (is_composite_unmarked && algorithm != ChecksumAlgorithm::Crc64Nvme)
-                }
-            };
-            Some(StoredChecksum {
-                is_composite,
-                ..stored_checksums::to_stored(&value)
-            })
+        let mut pieces = text(headers, algorithm.header_name())?.split('-');
+        let value = ChecksumValue::parse(algorithm, pieces.next()?)?;
+        let is_composite = match text(headers, "x-amz-checksum-type") {
+            Some(kind) => kind == "COMPOSITE",
+            None => {
+                pieces.next().is_some()
+                    || (is_composite_unmarked && algorithm != ChecksumAlgorithm::Crc64Nvme)
+            }
+        };
+        Some(StoredChecksum {
+            is_composite,
+            ..stored_checksums::to_stored(&value)
         })
+    })
 }
 
 /// Google's CRC32C of an object whose ETag only looks like an MD5: it was composed, uploaded in parts, or encrypted with a KMS key.

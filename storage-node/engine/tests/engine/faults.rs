@@ -14,13 +14,12 @@ use std::io::ErrorKind;
 fn a_failed_sync_closes_the_disk_for_writes_for_ever() {
     let disk = SimulatedDisk::new(1);
     let engine = create(&disk, options());
-    let fatal = engine.watch_fatal();
     write(&engine, row(&object("a"), 10, 100)).unwrap();
 
     disk.fail_syncs("segment-");
     let refused = write(&engine, row(&object("b"), 20, 100));
     assert!(matches!(refused, Err(EngineError::WritesClosed { .. })));
-    assert!(fatal.borrow().is_some() && engine.stats().writes_closed.is_some());
+    assert!(engine.stats().writes_closed.is_some());
     assert!(engine.stats().is_lost);
     // The unsynced row is not served, although it is in the page cache. The durable row is still readable.
     assert!(read_row(&engine, &object("b")).is_none());

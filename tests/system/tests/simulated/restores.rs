@@ -17,6 +17,7 @@ use ringfort_engine::salvage::{Entry, LogItem, LogReader};
 use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::change::LayoutChange;
+use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, NodeId, PartitionId};
 use ringfort_ring::piece::{Piece, PieceId, chunk_of};
 use ringfort_tests::clients::copier::Copier;
@@ -468,7 +469,8 @@ fn members_take_the_highest_limits_and_revocations_in_an_era_of_their_own() {
         await_rest(&cluster, false).await.unwrap();
         let mut backups = snapshots(&cluster, [0, 1]);
         let (newest, partition, bucket) = (engine(&cluster, 2), PartitionId(0), BucketId([7; 16]));
-        let (bound, generation) = (newest.horizon_recorded().minus_ms(5_000), Generation(9));
+        let bound = Timestamp::from_ms(newest.horizon_recorded().ms().saturating_sub(5_000));
+        let generation = Generation(9);
         let horizon = bound.plus_ms(60_000);
         let ballot = Ballot::last_at(horizon.plus_ms(1));
         newest.record_horizon(horizon).await.unwrap();

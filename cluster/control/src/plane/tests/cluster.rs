@@ -5,10 +5,10 @@ use crate::claims::Claims;
 use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::layout_store::tests::layout as one_node;
-use crate::plane::{ControlOptions, ControlPlane};
+use crate::plane::{ControlError, ControlOptions, ControlPlane};
 use crate::recover::Recoverer;
 use crate::recovery::RecoveryStore;
-use crate::service::{ControlDoor, ControlService, refuse_changes};
+use crate::service::{ControlDoor, ControlService};
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::{Layout, NodeEntry};
 use ringfort_wire::environment::Environment;
@@ -106,7 +106,10 @@ impl Cluster {
             acceptor: Arc::clone(&acceptor),
             layouts: Arc::clone(&layouts),
             plane: plane.clone(),
-            changer: refuse_changes(),
+            changer: Arc::new(|_| {
+                let why = "this node cannot change the layout".to_owned();
+                Box::pin(async { Err(ControlError::Refused(why)) })
+            }),
             claims,
             recovery: Arc::new(RecoveryStore::open(folder.path(), Arc::clone(&layouts)).unwrap()),
         };
