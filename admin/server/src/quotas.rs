@@ -4,7 +4,8 @@ use crate::AdminState;
 use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::rate_limits::{self, in_words};
+use crate::rate_limits::{self, in_words, replacing};
+use axum::http::HeaderMap;
 use ringfort_admin_api::quota::{
     AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
@@ -22,20 +23,21 @@ const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn set_of_bucket(
-    state: AdminState,
+    (state, headers): (AdminState, HeaderMap),
     caller: Caller,
     PutBucketQuota { name, body }: PutBucketQuota,
 ) -> Result<QuotaInfo, ApiError> {
     let bucket = state.catalog.require_bucket(&name).await?;
     let quota = of_info(body);
-    state.catalog.set_bucket_quota(&bucket, quota).await?;
+    let catalog = replacing(&state, &headers);
+    catalog.set_bucket_quota(&bucket, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&bucket.owner, "SetBucketQuota", name.as_str(), &value);
     Ok(body)
 }
 
 pub(crate) async fn set_of_account(
-    state: AdminState,
+    (state, headers): (AdminState, HeaderMap),
     caller: Caller,
     PutAccountQuota { name, body }: PutAccountQuota,
 ) -> Result<QuotaInfo, ApiError> {
@@ -44,7 +46,8 @@ pub(crate) async fn set_of_account(
     if quota != Quota::default() {
         require_existing(&state.catalog, &name).await?;
     }
-    state.catalog.set_account_quota(&name, quota).await?;
+    let catalog = replacing(&state, &headers);
+    catalog.set_account_quota(&name, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&name, "SetAccountQuota", &name, &value);
     Ok(body)

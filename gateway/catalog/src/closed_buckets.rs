@@ -4,7 +4,7 @@
 use super::bucket_register::{deleting, raising, register_name};
 use super::model::bucket::BucketImport;
 use super::record::{BucketRecord, RecordError, read_extension};
-use super::{Bucket, Catalog, CatalogError, CreateOutcome, Sharing};
+use super::{Bucket, CHANGED_MEANWHILE, Catalog, CatalogError, CreateOutcome, Sharing};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
@@ -21,7 +21,6 @@ const ORIGIN: Extension<BucketOrigin> = Extension::new(ORIGIN_TAG);
 #[cfg(test)]
 ringfort_pins::pin!("catalog-closed-bucket", extensions: [IMPORT, ORIGIN]);
 
-const OVERTAKEN: &str = "Someone else has just changed this bucket. Look at it again.";
 const CLOSED: &str = "The bucket is read-only while it is being imported. \
     `ringfort import finish` opens it, and `ringfort import cancel` ends the import.";
 const BEING_CLONED: &str = "The bucket is read-only until its clone is complete. \
@@ -120,7 +119,7 @@ impl BucketRecord {
     /// Refuses a change by somebody who looked the bucket up before a fence or its opening, or who requires another generation.
     pub(super) fn check_fence(&self, seen: &Bucket) -> Result<(), CatalogError> {
         if seen.required_generation.unwrap_or(self.generation) != self.generation {
-            return Err(CatalogError::InvalidState(OVERTAKEN));
+            return Err(CatalogError::InvalidState(CHANGED_MEANWHILE));
         }
         if self.import().is_ok_and(|import| import == seen.import) {
             Ok(())

@@ -57,6 +57,12 @@ impl AccountRecord {
     }
 }
 
+impl Quota {
+    const fn pair(self) -> [Option<u64>; 2] {
+        [self.objects, self.bytes]
+    }
+}
+
 impl BucketRecord {
     /// The quota.
     ///
@@ -79,9 +85,10 @@ impl Catalog {
         bucket: &Bucket,
         quota: Quota,
     ) -> Result<(), CatalogError> {
+        self.check_replaced_limit(bucket.quota.pair(), quota.pair())?;
         let encoded = (!quota.is_none()).then(|| encode(&quota));
         let settings = [(ExtensionTag::QUOTA, encoded), (OWN_QUOTA_TAG, None)];
-        self.set_settings(bucket, &settings).await
+        self.set_settings(&self.as_checked(bucket), &settings).await
     }
 
     /// Replaces a bucket's quota on behalf of its account, which cannot change one that an operator has set.
@@ -153,7 +160,11 @@ impl Catalog {
     /// `Invalid` if no account can have that name; or if the register could not be read or changed.
     #[boxed]
     pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
-        self.change_account(account, &|it| it.quota = quota).await
+        let set = |it: &mut AccountRecord| {
+            let stored = std::mem::replace(&mut it.quota, quota);
+            self.check_replaced_limit(stored.pair(), quota.pair())
+        };
+        self.change_account(account, &set).await
     }
 
     /// An account's rate limit, read fresh from its register.
@@ -179,7 +190,14 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         limit.check()?;
         let wanted = (!limit.is_none()).then_some(&limit);
-        let set = |it: &mut AccountRecord| it.extensions.set(ACCOUNT_LIMIT, wanted);
+        let set = |it: &mut AccountRecord| {
+            // A limit that cannot be decoded can still be replaced, but not conditionally.
+            if self.replaced.is_some() {
+                self.check_replaced_limit(it.clone().limits()?.2.pair(), limit.pair())?;
+            }
+            it.extensions.set(ACCOUNT_LIMIT, wanted);
+            Ok(())
+        };
         self.change_account(account, &set).await?;
         self.forget_keys().await
     }
@@ -207,7 +225,7 @@ impl Catalog {
     async fn change_account(
         &self,
         account: &str,
-        change: &(dyn Fn(&mut AccountRecord) + Send + Sync),
+        change: &(dyn Fn(&mut AccountRecord) -> Result<(), CatalogError> + Send + Sync),
     ) -> Result<(), CatalogError> {
         check_owner(account)?;
         let register = register_of(account);
@@ -216,10 +234,10 @@ impl Catalog {
             quota: Quota::default(),
             extensions: Extensions::new(),
         };
-        let set = |found: Option<AccountRecord>| {
+        let set = |found: Option<AccountRecord>| -> Result<_, CatalogError> {
             let before = found.unwrap_or_else(|| unlimited.clone());
             let mut record = before.clone();
-            change(&mut record);
+            change(&mut record)?;
             if record == before {
                 return Ok(Update::Keep(()));
             }

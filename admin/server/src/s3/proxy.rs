@@ -36,6 +36,7 @@ const REQUEST_HEADERS: &[&str] = &[
     "user-agent",
     "referer",
     "x-ringfort-if-generation",
+    "x-ringfort-replaces",
 ];
 /// The signer sets these.
 const SIGNATURE_HEADERS: &[&str] = &["x-amz-date", "x-amz-content-sha256", "x-amz-security-token"];

@@ -75,6 +75,7 @@ pub(super) async fn put_object_acl(
         let before = bucket.list_of(&head.extensions);
         request.permit(bucket, &access, &before, &context)?;
         check_owner(owner.as_deref(), &before.owner)?;
+        request.check_replaced(|| write_access_control(&before))?;
         let list = asked.list(&before.owner, &bucket.owner)?;
         set_access_list(&mut head.extensions, &list, &bucket.owner);
         Ok(list != before)

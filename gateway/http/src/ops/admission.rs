@@ -7,13 +7,14 @@
 use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, SWITCHING};
+use ringfort_catalog::{Bucket, CHANGED_MEANWHILE, SWITCHING};
 use ringfort_minio::extension::Extension;
 use ringfort_ring::id::Generation;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;
 use ringfort_wire::task::boxed;
+use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// Looks up the request's bucket, authorizes the request, and counts it against the bucket's rate limit.
@@ -71,6 +72,18 @@ impl RequestContext {
             Arc::make_mut(bucket).required_generation = Some(Generation(number));
         }
         Ok(())
+    }
+
+    /// Guards what raises no generation: tags, and an object's ACL and retention. Refuses the request if it names the SHA-256 of
+    /// another document than `stored`, which is what a GET would return, or else empty. Call it within the change of the record.
+    pub(super) fn check_replaced(&self, stored: impl FnOnce() -> String) -> Result<(), S3Error> {
+        match self.headers().get("x-ringfort-replaces") {
+            Some(seen) if seen.as_bytes() != hex::encode(Sha256::digest(stored())).as_bytes() => {
+                let code = ErrorCode::PreconditionFailed;
+                Err(S3Error::with_message(code, CHANGED_MEANWHILE))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn admit(&self, bucket: &Bucket, pace: &mut Throttle) -> Result<(), OperationError> {

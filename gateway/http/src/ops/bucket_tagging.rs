@@ -48,6 +48,13 @@ async fn set(
     tags: &Tags,
 ) -> Result<Response, OperationError> {
     let catalog = request.gateway.catalog();
-    catalog.set_bucket_tags(bucket, tags).await?;
+    let replace = |stored: Tags| {
+        request.check_replaced(|| match stored.is_empty() {
+            true => String::new(),
+            false => write_tagging(&stored),
+        })?;
+        Ok::<_, OperationError>(tags.clone())
+    };
+    catalog.change_bucket_tags(bucket, replace).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

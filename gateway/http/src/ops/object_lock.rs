@@ -70,6 +70,8 @@ pub(super) async fn put_object_retention(
     let may_bypass = request.may_bypass(bucket, &request.access()).await?;
     let value = retention_text(retention.as_ref(), may_bypass);
     change(request, bucket, document, &value, |held| {
+        let stored = held.retention.as_ref();
+        request.check_replaced(|| stored.map(write_retention).unwrap_or_default())?;
         held.change(retention, now_ms, may_bypass)
             .map_err(refuse_held)?;
         Ok(Lock { retention, ..*held })

@@ -56,7 +56,10 @@ async fn set(
         .with_version(named)
         .with_pairs(tags)
         .digest();
-    let change = |head: &mut ObjectHead| Ok(tag(head, tags));
+    let change = |head: &mut ObjectHead| {
+        request.check_replaced(|| write_tagging(&labels::tags(&head.extensions)))?;
+        Ok(tag(head, tags))
+    };
     let version = object
         .relabel(named, &condition, invocation, change)
         .await?;
