@@ -83,6 +83,29 @@ pub fn paused_moves(layout: &Layout) -> u64 {
     replicas_to_make(layout, false).saturating_sub(replicas_to_make(layout, true))
 }
 
+/// How many replicas the current run of moves has made. A run begins after the last version of the layout that no move spans,
+/// such as that of a drain, of a loss, or of resuming after a pause.
+pub fn replicas_moved(layout: &Layout) -> u64 {
+    // A row records when its last move ended, and its newest member records when that move began.
+    let last_move = |row: &Row| {
+        let begun = row.wanted().iter().map(|it| it.joined.0).max()?;
+        match row.is_joint() {
+            true => Some((layout.version, begun)),
+            false => (begun < row.epoch.0).then_some((row.epoch.0, begun)),
+        }
+    };
+    let moves: BTreeSet<_> = layout.rows.iter().filter_map(last_move).collect();
+
+    let mut before_run = layout.version;
+    for &(ended, begun) in moves.iter().rev() {
+        if ended >= before_run {
+            before_run = before_run.min(begun.saturating_sub(1));
+        }
+    }
+    let members = layout.rows.iter().flat_map(Row::deciders);
+    wide(members.filter(|it| it.joined.0 > before_run).count())
+}
+
 fn replicas_to_make(layout: &Layout, is_paused: bool) -> u64 {
     let mut layout = layout.clone();
     layout.is_balancing_paused = is_paused;
@@ -512,6 +535,30 @@ mod tests {
         assert_eq!(rest.bytes, whole.bytes);
         assert!(rest.partitions >= whole.partitions);
         assert_eq!(whole.after.zones, 3);
+    }
+
+    #[test]
+    fn the_count_of_moved_replicas_starts_at_zero_with_each_drain_and_rises_with_each_wave() {
+        let limits = Limits {
+            joint_max: 10,
+            balances: true,
+            lost: &[],
+            silent: &[],
+        };
+        let mut now = layout(6, 1, 3, 64);
+        for node in [0, 1] {
+            now.version += 1;
+            set_weights(&mut now, node, 0);
+            assert_eq!(replicas_moved(&now), 0);
+            let mut made = 0;
+            while let Some((joint, begun)) = advance(&now, &limits) {
+                assert_eq!(replicas_moved(&joint), replicas_moved(&now));
+                now = settle(&joint, |_| true).unwrap();
+                made += wide(begun.len());
+                assert_eq!(replicas_moved(&now), made);
+            }
+            assert!(made > 10);
+        }
     }
 
     #[test]

@@ -133,6 +133,9 @@ pub struct LayoutPlan {
     pub partitions: u64,
     /// Replicas to be made.
     pub replicas: u64,
+    /// Replicas that the moves have made since a drain, a loss or another change started them, or since they were resumed.
+    #[serde(default)]
+    pub replicas_moved: u64,
     /// The fewest that lead to the same balance.
     pub replicas_least: u64,
     /// Replicas that a repair or a change needs, but that no disk has room for. They are not among `replicas`.
@@ -313,6 +316,7 @@ impl LayoutPlan {
             version: before.version,
             partitions: preview.partitions,
             replicas: preview.replicas,
+            replicas_moved: ringfort_ring::plan::replicas_moved(before),
             replicas_least: preview.replicas_least,
             replicas_without_room: preview.replicas_without_room,
             replica_bytes,
