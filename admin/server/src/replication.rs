@@ -6,8 +6,8 @@ use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::replication::{
-    ChangeLinks, CheckedCopies, ComparePage, DeleteRemote, GetBucketLinks, GetLinks, GetRemotes,
-    GetRetryQueue, LinkList, ParkedPage, PostComparison, PostCopyCheck, PostLinkAction,
+    CheckedCopies, ComparePage, DeleteRemote, GetBucketLinks, GetLinks, GetRemotes, GetRetryQueue,
+    LinkAction, LinkList, ParkedPage, PostComparison, PostCopyCheck, PostLinkAction,
     PostRemoteTest, PostReplicationRule, PutRemote, RemoteInfo, RemoteList,
 };
 use ringfort_admin_api::rights::Right;
@@ -84,15 +84,17 @@ pub(crate) async fn add(
 pub(crate) async fn change(
     state: AdminState,
     caller: Caller,
-    PostLinkAction {
-        bucket,
-        body: ChangeLinks { action, target },
-    }: PostLinkAction,
+    PostLinkAction { bucket, body }: PostLinkAction,
 ) -> Result<LinkList, ApiError> {
-    let replicator = &state.replicator;
-    let changed = replicator.change_links(&bucket, target.as_deref(), action);
-    changed.await?;
-    caller.changed("", "ChangeReplication", &bucket, &format!("{action:?}"));
+    let (replicator, action) = (&state.replicator, body.action);
+    let (target, rule) = (body.target.as_deref(), body.rule.as_deref());
+    match (action, rule) {
+        (_, None) => replicator.change_links(&bucket, target, action).await?,
+        (LinkAction::Remove, Some(_)) => replicator.remove_rules(&bucket, target, rule).await?,
+        (_, Some(_)) => return Err(ApiError::invalid("only `remove` takes a rule")),
+    }
+    let value = format!("{action:?} {}", rule.unwrap_or_default());
+    caller.changed("", "ChangeReplication", &bucket, value.trim_end());
     show(state, caller, GetBucketLinks { bucket }).await
 }
 

@@ -140,7 +140,11 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
         ReplicationCommand::Delete(args) => (args, LinkAction::Remove),
     };
     let (bucket, target) = (args.bucket, args.to);
-    let body = ChangeLinks { action, target };
+    let body = ChangeLinks {
+        action,
+        target,
+        rule: None,
+    };
     let list = args
         .admin
         .call_strict(PostLinkAction { bucket, body })

@@ -180,6 +180,9 @@ pub struct ChangeLinks {
     pub action: LinkAction,
     /// `REMOTE` or `REMOTE/BUCKET`; `None`: all of them.
     pub target: Option<String>,
+    /// With `remove`: only the rule that the link's `rules` describe in these words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
 }
 
 /// What a link is doing.

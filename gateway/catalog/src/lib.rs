@@ -125,8 +125,8 @@ pub use model::snapshots::{
 pub use poll::CachedPoll;
 pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};
-pub use role::Role;
 pub use replacing::CHANGED_MEANWHILE;
+pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
 pub use sightings::{Sighting, Sightings};
 pub use single_flight::SingleFlight;

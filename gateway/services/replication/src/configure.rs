@@ -4,12 +4,14 @@ use crate::link::Link;
 use crate::protocol::message::{Message, VersionEntry};
 use crate::state::check_record::CheckRecord;
 use crate::state::record::{LinkIncarnation, LinkName, LinkRecord};
+use crate::status::selection;
 use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_remote::RemoteError;
 use ringfort_s3::lifecycle::{Filter, FilterPlace};
+use ringfort_s3::names::BucketName;
 use ringfort_s3::replication::{
     ARN_PREFIX, OBJECT_LOCK_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
@@ -212,17 +214,11 @@ impl Replicator {
         destination: Option<&str>,
         action: LinkAction,
     ) -> Result<(), ReplicationError> {
+        if action == LinkAction::Remove {
+            return self.remove_rules(bucket, destination, None).await;
+        }
         let bucket = self.bucket(bucket).await?;
         let (destinations, era) = (Self::select(&bucket, destination)?, self.era());
-        if action == LinkAction::Remove {
-            let mut rules =
-                Arc::unwrap_or_clone(bucket.settings.replication.clone().unwrap_or_default());
-            rules
-                .rules
-                .retain(|it| !destinations.contains(&it.destination));
-            let rules = Some(rules).filter(|it| !it.rules.is_empty());
-            return self.store_rules(&bucket, rules).await;
-        }
         for destination in &destinations {
             let Some(link_incarnation) = LinkIncarnation::of(&bucket, destination) else {
                 continue;
@@ -253,6 +249,31 @@ impl Replicator {
             .await?;
         }
         Ok(())
+    }
+
+    /// Removes the rules of the links that `destination` names, or only the enabled rule whose selection has these words.
+    #[boxed]
+    pub async fn remove_rules(
+        &self,
+        bucket: &str,
+        destination: Option<&str>,
+        words: Option<&str>,
+    ) -> Result<(), ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        let destinations = Self::select(&bucket, destination)?;
+        let is_meant = |rule: &ReplicationRule| {
+            destinations.contains(&rule.destination)
+                && words.is_none_or(|words| rule.is_enabled && selection(rule) == words)
+        };
+        let mut rules =
+            Arc::unwrap_or_clone(bucket.settings.replication.clone().unwrap_or_default());
+        if !rules.rules.iter().any(is_meant) {
+            let why = "the link has no such rule: see `ringfort replication show`";
+            return Err(ReplicationError::NotFound(why.to_owned()));
+        }
+        rules.rules.retain(|it| !is_meant(it));
+        let rules = Some(rules).filter(|it| !it.rules.is_empty());
+        self.store_rules(&bucket, rules).await
     }
 
     /// Starts the links of a bucket that got its rules from a backup.
@@ -430,6 +451,10 @@ pub(crate) fn with_rule(
     destination: &ReplicationDestination,
     request: &AddReplication,
 ) -> Result<Replication, ReplicationError> {
+    if BucketName::parse(&destination.bucket).is_err() {
+        let why = "the destination needs a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens";
+        return Err(ReplicationError::Invalid(why.to_owned()));
+    }
     let mut rules = match bucket.settings.replication.as_deref() {
         Some(rules) => rules.clone(),
         None => Replication {

@@ -258,7 +258,7 @@ impl Replicator {
 }
 
 /// Which objects a rule sends, in words.
-fn selection(rule: &ReplicationRule) -> String {
+pub(crate) fn selection(rule: &ReplicationRule) -> String {
     let prefix = (!rule.prefix().is_empty()).then(|| format!("under {:?}", rule.prefix()));
     let tags = (rule.filter.tags.iter()).map(|(key, value)| format!("tagged {key:?}={value:?}"));
     let since = (rule.floor_ms() > 0).then(|| format!("written since {}", moment(rule.floor_ms())));

@@ -159,6 +159,7 @@ impl Admins {
             body: ChangeLinks {
                 action,
                 target: Some(remote.to_owned()),
+                rule: None,
             },
         };
         self.insist(request).await.map(drop)
