@@ -9,7 +9,7 @@ use super::store::Store;
 use super::types::EngineError;
 use crate::disk::os::PROBE_FILE;
 use crate::disk::watchdog::DiskCondition::{ReadsHang, WritesHang};
-use crate::disk::{is_transient, sync_failed};
+use crate::disk::{is_transient, open_or_create, sync_failed};
 use ringfort_os::time_in_run_queue;
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering::Relaxed;
@@ -156,12 +156,7 @@ impl Store {
     /// refuse all further writes.
     fn write_probe(&self) -> Result<(), EngineError> {
         self.gate.check()?;
-        let file = match self.disk.open(PROBE_FILE) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.disk.create(PROBE_FILE, 0)
-            }
-            opened => opened,
-        };
+        let file = open_or_create(&*self.disk, PROBE_FILE);
         let file = file.map_err(super::recovery::io_failure("open the probe"))?;
         file.write_all_at(0, &[IoSlice::new(&[1; 512])])
             .and_then(|()| file.sync().map_err(sync_failed))

@@ -7,7 +7,7 @@
 //! The file never decides what is current. Each record only says what the log holds at one position, which stays true for ever, and
 //! is used only if the log is damaged there. So the file may be stale, as it is after a release that ignores it has run.
 
-use crate::disk::{Disk, DiskFile, is_full};
+use crate::disk::{Disk, DiskFile, is_full, open_or_create_durably};
 use crate::index::rows::{RowTable, object_key, row_key};
 use crate::pin::remove_if_there;
 use crate::queue::{QueuedRecord, RecordSource};
@@ -189,13 +189,7 @@ impl Store {
             if self.counters.free_bytes.load(Relaxed) < self.left_by_copies() {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let file = match self.disk.open(NAME) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    let file = self.disk.create(NAME, 0)?;
-                    self.disk.sync_directory().map(|()| file)?
-                }
-                opened => opened?,
-            };
+            let file = open_or_create_durably(&*self.disk, NAME)?;
             let len = append(&*file, bytes)?;
             if self.options.is_durable {
                 file.sync()?;

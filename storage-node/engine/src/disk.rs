@@ -98,6 +98,28 @@ pub trait Disk: Send + Sync + Debug {
     }
 }
 
+/// Opens a file. Returns `None` if it is missing.
+pub(crate) fn open_if_there(disk: &dyn Disk, name: &str) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    match disk.open(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// Opens a file, or creates an empty one. A power cut may undo the creation.
+pub(crate) fn open_or_create(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+    open_if_there(disk, name)?.map_or_else(|| disk.create(name, 0), Ok)
+}
+
+/// Like [`open_or_create`], but makes a creation durable.
+pub(crate) fn open_or_create_durably(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+    if let Some(file) = open_if_there(disk, name)? {
+        return Ok(file);
+    }
+    let file = disk.create(name, 0)?;
+    disk.sync_directory().map(|()| file)
+}
+
 /// One open file.
 pub trait DiskFile: Send + Sync + Debug {
     /// Fills the buffer from `offset`.

@@ -14,7 +14,7 @@
 
 use crate::Engine;
 use crate::disk::sectors::read_unless_damaged;
-use crate::disk::{Disk, PAGE_BYTES, is_full};
+use crate::disk::{Disk, PAGE_BYTES, is_full, open_if_there, open_or_create};
 use crate::index::facts::{CheckpointFacts, Stamp};
 use crate::recovery::io_failure;
 use crate::segment::record_format::FieldReader;
@@ -95,9 +95,8 @@ pub(crate) fn mismatch(
 
 /// Reads a small file. Returns `None` if it is missing or has a bad sector.
 pub(crate) fn read_file(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8>>> {
-    let file = match disk.open(name) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
+    let Some(file) = open_if_there(disk, name)? else {
+        return Ok(None);
     };
     let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
     Ok(read_unless_damaged(disk, &*file, 0, &mut bytes)?.then_some(bytes))
@@ -127,10 +126,7 @@ impl Inventory {
         // If only one copy is intact, overwrite it last, so that a crash cannot destroy both.
         names.sort_by_key(|name| Some(Self::read_copy(disk, name).ok()??.notes.is_some()));
         let write_copy = |name| {
-            let file = match disk.open(name) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name, 0)?,
-                opened => opened?,
-            };
+            let file = open_or_create(disk, name)?;
             file.write_all_at(0, &[IoSlice::new(&bytes)])?;
             let len = file.len()?;
             if is_stopped || len % PAGE_BYTES as u64 > 0 {

@@ -5,7 +5,8 @@ use super::EngineError;
 use super::compare::LeafMasks;
 use super::index::lists::{Leaf, ListKind};
 use super::index::rows::RowTable;
-use super::index::{IndexError, Snapshot};
+use super::index::IndexError;
+use super::index::redb_snapshot::RedbSnapshot;
 use super::store::{Store, as_slice, changes_in, chunk_changes_in};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -91,7 +92,7 @@ impl Store {
                 end: last.filter(|_| changes.len() == examine),
             };
             for leaf in leaves(kind, wanted) {
-                piece.add(&*snapshot, leaf, from, limit)?;
+                piece.add(&snapshot, leaf, from, limit)?;
             }
 
             for (key, change) in changes {
@@ -110,7 +111,7 @@ impl LeafBatch {
     /// Adds the entries of one leaf (hash bucket) to this batch, leaving out keys beyond `self.end`.
     fn add(
         &mut self,
-        snapshot: &dyn Snapshot,
+        snapshot: &RedbSnapshot,
         leaf: Leaf,
         from: &Bound<Vec<u8>>,
         limit: usize,

@@ -31,6 +31,14 @@ pub struct ListedRow {
     pub state: Bytes,
 }
 
+/// Turns the start of a range of a bucket's keys into the start of a range of the index's keys.
+fn start_in(bucket: BucketId, from: Bound<&[u8]>) -> Bound<Vec<u8>> {
+    match from {
+        Bound::Unbounded => Bound::Included(object_key(bucket, &[])),
+        bound => bound.map(|key| object_key(bucket, key)),
+    }
+}
+
 impl Engine {
     /// Returns the durable row for `key`, if any. Reads only memory and the index file, never a segment.
     ///
@@ -85,11 +93,7 @@ impl Engine {
         from: Bound<&[u8]>,
         limit: usize,
     ) -> Result<Vec<(ObjectKey, StoredRow)>, EngineError> {
-        let from = match from {
-            Bound::Included(key) => Bound::Included(object_key(bucket, key)),
-            Bound::Excluded(key) => Bound::Excluded(object_key(bucket, key)),
-            Bound::Unbounded => Bound::Included(object_key(bucket, &[])),
-        };
+        let from = start_in(bucket, from);
         let to = following(bucket.0.to_vec());
         self.in_place(|| self.scan(RowTable::Objects, &from, &to, limit, |key| Some(key.key)))
     }
@@ -107,11 +111,7 @@ impl Engine {
         limit: usize,
         is_sparse: bool,
     ) -> Result<Vec<ListedRow>, EngineError> {
-        let from = match from {
-            Bound::Included(key) => Bound::Included(object_key(bucket, key)),
-            Bound::Excluded(key) => Bound::Excluded(object_key(bucket, key)),
-            Bound::Unbounded => Bound::Included(object_key(bucket, &[])),
-        };
+        let from = start_in(bucket, from);
         let to = match to {
             Some(to) => Bound::Excluded(object_key(bucket, to)),
             None => following(bucket.0.to_vec()),

@@ -29,6 +29,7 @@ use super::types::{
     CachePolicy, CompactReport, CorruptContent, CorruptRange, EngineError, EngineOptions,
 };
 use crate::disk::Disk;
+use crate::pin::remove_if_there;
 use crate::time_slice::now;
 use bytes::Bytes;
 use failing::SetAside;
@@ -576,11 +577,9 @@ impl Compactor {
 }
 
 fn remove_durably(disk: &dyn Disk, name: &str) -> io::Result<()> {
-    match disk.remove(name) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        // Sync even if the file is already gone: an earlier attempt may have removed it and then failed to sync.
-        _ => disk.sync_directory(),
-    }
+    remove_if_there(disk, name)?;
+    // Sync even if the file was already gone: an earlier attempt may have removed it and then failed to sync.
+    disk.sync_directory()
 }
 
 fn read_whole(segment: &SegmentFile, location: &Location) -> Result<Bytes, EngineError> {

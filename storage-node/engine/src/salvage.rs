@@ -9,7 +9,8 @@ use crate::disk::Disk;
 use crate::disk::handle_cache::FileHandleCache;
 use crate::disk::sectors::confirming;
 use crate::index::rows::{RowTable, row_key};
-use crate::index::{self, IndexError, Snapshot};
+use crate::index::redb_snapshot::RedbSnapshot;
+use crate::index::{self, IndexError};
 use crate::inventory::{Inventory, mismatch};
 use crate::recovery::missing::missing_segments;
 use crate::restore::lost_rows::LostRows;
@@ -314,7 +315,7 @@ impl LogReader {
         LostRows::read(&*self.disk, self.ids.0, self.ids.1)
     }
 
-    fn index(&self) -> Result<Box<dyn Snapshot>, String> {
+    fn index(&self) -> Result<RedbSnapshot, String> {
         let index = index::inspect(&*self.disk).map_err(describe)?;
         match index.checkpoint().map_err(describe)? {
             Some(checkpoint) if checkpoint.disk_id != self.ids.0 => {

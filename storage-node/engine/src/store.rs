@@ -18,7 +18,7 @@ pub(crate) use facts::Facts;
 pub(crate) use ranges::{RowFilter, as_slice, changes_in, chunk_changes_in};
 
 use super::anchor::Anchor;
-use super::index::Index;
+use super::index::redb_index::RedbIndex;
 use super::index::chunks::ChunkEntry;
 use super::index::digest::Digests;
 use super::index::facts::{Stamp, TableCounts};
@@ -149,7 +149,7 @@ pub struct Store {
     pub disk_id: DiskId,
     pub cluster: ClusterId,
     pub options: EngineOptions,
-    pub index: Arc<dyn Index>,
+    pub index: Arc<RedbIndex>,
     pub watchdog: Arc<Watchdog>,
     pub(crate) index_doubt: Mutex<Option<String>>,
     pub state: RwLock<State>,

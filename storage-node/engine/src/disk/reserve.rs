@@ -3,18 +3,10 @@
 //! Only its allocated blocks count, never its length or contents. They lie beyond its end, so a backup copies an empty file. The
 //! file has a length only while it is partly spent, because truncating is the one way to free some of its blocks everywhere.
 
-use super::{Disk, DiskFile, is_full};
+use super::{Disk, DiskFile, is_full, open_if_there};
 pub(crate) use ringfort_os::reserve::RESERVE_FILE;
 use ringfort_os::reserve::{BLOCK_BYTES, STEP_BYTES, retry_spending};
 use std::io;
-use std::sync::Arc;
-
-fn open(disk: &dyn Disk) -> io::Result<Option<Arc<dyn DiskFile>>> {
-    match disk.open(RESERVE_FILE) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some),
-    }
-}
 
 /// Rounds down, because some file systems count a few bytes even for an empty file.
 fn held_by(file: &dyn DiskFile) -> io::Result<u64> {
@@ -23,12 +15,12 @@ fn held_by(file: &dyn DiskFile) -> io::Result<u64> {
 
 /// Returns how many bytes the file can give back.
 pub(crate) fn held_bytes(disk: &dyn Disk) -> io::Result<u64> {
-    open(disk)?.map_or(Ok(0), |file| held_by(&*file))
+    open_if_there(disk, RESERVE_FILE)?.map_or(Ok(0), |file| held_by(&*file))
 }
 
 /// Gives up to `bytes` back to the file system. Returns whether the file had any.
 fn release(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
-    let Some(file) = open(disk)? else {
+    let Some(file) = open_if_there(disk, RESERVE_FILE)? else {
         return Ok(false);
     };
     let held = held_by(&*file)?;
@@ -56,7 +48,7 @@ pub(crate) fn spending<T>(
 
 /// Makes the file hold about `wanted` bytes. If there is no room for all, it keeps what it got, and the error says so.
 pub(crate) fn fill(disk: &dyn Disk, wanted: u64) -> io::Result<()> {
-    let file = match open(disk)? {
+    let file = match open_if_there(disk, RESERVE_FILE)? {
         Some(file) => file,
         None => disk.create(RESERVE_FILE, 0)?,
     };

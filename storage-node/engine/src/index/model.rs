@@ -16,7 +16,8 @@ use super::place::IndexPlace;
 use super::redb_index::RedbIndex;
 use super::rows::{RowEntry, RowTable};
 use super::table::Memtable;
-use super::{Index, IndexBatch, IndexError, RowList, Snapshot};
+use super::redb_snapshot::RedbSnapshot;
+use super::{IndexBatch, IndexError, RowList};
 use crate::disk::Disk;
 use crate::disk::simulated::{Random, SimulatedDisk};
 use crate::segment::location::{Location, Position};
@@ -67,7 +68,7 @@ fn row(tag: u64, len: usize) -> RowEntry {
 }
 
 /// Asserts that the lists agree with `rows`. Returns `false`, and checks nothing, if the lists are marked as incomplete.
-fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<bool, IndexError> {
+fn check_lists(snapshot: &RedbSnapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<bool, IndexError> {
     let all = (Bound::Unbounded, Bound::Unbounded);
     if !snapshot.has_lists()? {
         return Ok(false);
@@ -100,7 +101,7 @@ fn check_lists(snapshot: &dyn Snapshot, rows: &[(Vec<u8>, RowEntry)]) -> Result<
     Ok(true)
 }
 
-fn read(snapshot: &dyn Snapshot) -> Result<Said, IndexError> {
+fn read(snapshot: &RedbSnapshot) -> Result<Said, IndexError> {
     let all = (Bound::Unbounded, Bound::Unbounded);
     let rows = snapshot.rows(RowTable::Objects, all, usize::MAX)?;
     let checkpoint = snapshot.checkpoint()?.map_or(0, |it| it.next_sequence);
@@ -125,7 +126,7 @@ struct Run {
     /// The contents that the index should have after the next checkpoint. `table` holds the changes that lead there.
     wanted: Said,
     table: Memtable,
-    held: Vec<(Box<dyn Snapshot>, Said)>,
+    held: Vec<(RedbSnapshot, Said)>,
 }
 
 /// Counts the situations that the runs are meant to cover.
@@ -250,7 +251,7 @@ impl Run {
             return false;
         }
         revived.unwrap();
-        let found = read(&*self.index.snapshot().unwrap()).unwrap();
+        let found = read(&self.index.snapshot().unwrap()).unwrap();
         assert!(
             found == self.said || found == self.wanted,
             "seed {}: another story",
@@ -263,7 +264,7 @@ impl Run {
     fn read_held(&mut self, happened: &mut Happened) {
         let seed = self.seed;
         self.held
-            .retain(|(snapshot, said)| match read(&**snapshot) {
+            .retain(|(snapshot, said)| match read(snapshot) {
                 Ok(found) => {
                     assert_eq!(found, *said, "seed {seed}: a moment has changed");
                     true
@@ -335,7 +336,7 @@ impl Run {
                 }
             }
             8 => {
-                let found = read(&*self.index.reread().unwrap()).unwrap();
+                let found = read(&self.index.reread().unwrap()).unwrap();
                 assert_eq!(found, self.said, "seed {}", self.seed);
             }
             _ => {
@@ -373,7 +374,7 @@ fn lists_that_another_release_left_behind_are_made_anew() {
         let snapshot = run.index.snapshot().unwrap();
         let all = (Bound::Unbounded, Bound::Unbounded);
         let rows = snapshot.rows(RowTable::Objects, all, usize::MAX).unwrap();
-        check_lists(&*snapshot, &rows).unwrap()
+        check_lists(&snapshot, &rows).unwrap()
     };
     let this = |index: &RedbIndex, changes: &mut IndexBatch<'_>| index.write(changes);
     let first = |index: &RedbIndex, changes: &mut IndexBatch<'_>| {

@@ -8,8 +8,8 @@ use super::redb_handle::{DatabaseHandle, failed};
 use super::redb_snapshot::RedbSnapshot;
 use super::renewal::IndexRewrite;
 use super::rows::{RowEntry, RowTable};
-use super::{Index, IndexBatch, IndexError, Snapshot};
-use crate::disk::Disk;
+use super::{IndexBatch, IndexError};
+use crate::disk::open_or_create_durably;
 use crate::pin::remove_if_there;
 use ringfort_types::id::ChunkId;
 use ringfort_wire::locks::{Mutex, MutexGuard, RwLock};
@@ -26,7 +26,7 @@ pub(crate) const RENEWED_NAME: &str = "index-renewed";
 /// Lock order: `writing`, `renewal`, `handle`.
 #[derive(derive_more::Debug)]
 #[debug("RedbIndex {{ .. }}")]
-pub(crate) struct RedbIndex {
+pub struct RedbIndex {
     place: RwLock<IndexPlace>,
     /// The folder and format for the next copy of the index. It does not change while a copy is in progress.
     target: RwLock<IndexPlace>,
@@ -46,14 +46,14 @@ impl RedbIndex {
         Self::open_as(INDEX_NAME, place, cache_bytes)
     }
 
-    /// Like [`Self::open`], for a file that has another name until [`Index::install`].
+    /// Like [`Self::open`], for a file that has another name until [`Self::install`].
     pub(crate) fn open_as(
         name: &'static str,
         place: IndexPlace,
         cache_bytes: usize,
     ) -> Result<Self, IndexError> {
         // Create the file only here, never when reopening: a file that vanishes later must not be taken for an empty index.
-        create_if_missing(&*place.folder, name).map_err(failed("open its file"))?;
+        open_or_create_durably(&*place.folder, name).map_err(failed("open its file"))?;
         let index = Self {
             name: Mutex::new(name),
             target: RwLock::new(place.clone()),
@@ -110,10 +110,6 @@ impl RedbIndex {
         let handle = self.handle.read().clone();
         let closed = || IndexError::Transient("the index must be reopened".to_owned());
         handle.ok_or_else(closed)
-    }
-
-    fn read(&self) -> Result<RedbSnapshot, IndexError> {
-        Ok(self.handle_to_read()?.snapshot())
     }
 
     fn begin_renewal(&self) -> Result<IndexRewrite, IndexError> {
@@ -181,34 +177,26 @@ impl RedbIndex {
         drop(before);
         synced.map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
     }
-}
 
-fn create_if_missing(folder: &dyn Disk, name: &str) -> io::Result<()> {
-    match folder.open(name) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            folder.create(name, 0)?;
-            folder.sync_directory()
-        }
-        opened => opened.map(drop),
-    }
-}
-
-impl Index for RedbIndex {
-    fn snapshot(&self) -> Result<Box<dyn Snapshot>, IndexError> {
-        Ok(Box::new(self.read()?))
+    /// Takes a snapshot for reading. Never waits for a writer.
+    pub fn snapshot(&self) -> Result<RedbSnapshot, IndexError> {
+        Ok(self.handle_to_read()?.snapshot())
     }
 
-    fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError> {
+    /// Returns a row, as of the last finished checkpoint or a later one. Never waits for a writer.
+    pub fn row(&self, table: RowTable, key: &[u8]) -> Result<Option<RowEntry>, IndexError> {
         let handle = self.handle_to_read()?;
         handle.open_tables().row(table, key)
     }
 
-    fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError> {
+    /// Like [`Self::row`], for a chunk.
+    pub fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError> {
         let handle = self.handle_to_read()?;
         handle.open_tables().chunk(id)
     }
 
-    fn reopen_if_failed(&self) -> Result<(), IndexError> {
+    /// Reopens the file after a [transient](IndexError::Transient) error, if necessary.
+    pub fn reopen_if_failed(&self) -> Result<(), IndexError> {
         let is_well = |handle: &Arc<DatabaseHandle>| !handle.has_failed();
         if self.handle.read().as_ref().is_some_and(is_well) {
             return Ok(());
@@ -227,15 +215,17 @@ impl Index for RedbIndex {
         }
     }
 
-    fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError> {
+    /// Takes a snapshot that reads from the file rather than from the index's cache, so that damage in the file is noticed.
+    pub fn reread(&self) -> Result<RedbSnapshot, IndexError> {
         let _writing = self.writing.lock();
         let handle = self.any_handle()?;
         let held = handle.snapshot();
         let reread = Arc::new(handle.reread(self.cache_bytes)?);
-        Ok(Box::new(reread.snapshot().holding(held)))
+        Ok(reread.snapshot().holding(held))
     }
 
-    fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
+    /// Writes atomically and durably. Blocks; for the checkpoint thread only.
+    pub fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
         // The index may be in the middle of being copied to a new file. This lock pauses the copying until the checkpoint is in
@@ -254,8 +244,13 @@ impl Index for RedbIndex {
         written
     }
 
-    fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError> {
-        if self.read()?.has_lists()? {
+    /// Runs one step of rebuilding the stale secondary lists, and returns whether more steps are needed.
+    ///
+    /// A step removes or adds about `entries` list entries. Entries are added only if `has_room` is set.
+    ///
+    /// The call blocks, and checkpoints wait for it.
+    pub fn list_on(&self, entries: usize, has_room: bool) -> Result<bool, IndexError> {
+        if self.snapshot()?.has_lists()? {
             return Ok(false);
         }
         let _writing = self.writing.lock();
@@ -267,7 +262,9 @@ impl Index for RedbIndex {
         listed
     }
 
-    fn renew_on(&self) -> Result<bool, IndexError> {
+    /// Runs one step of copying the index to a new file, and returns whether there is more to do. The last step replaces the old
+    /// file with the new one. Checkpoints continue between steps, and are written to both files. Blocks.
+    pub fn renew_on(&self) -> Result<bool, IndexError> {
         let mut slot = self.renewal.lock();
         let renewal = match &mut *slot {
             Some(renewal) => renewal,
@@ -275,7 +272,7 @@ impl Index for RedbIndex {
         };
         // Hold the `renewal` lock from taking the snapshot until this step has been copied. Otherwise a checkpoint could write to
         // the new file in between, and the snapshot's older entries would overwrite the checkpoint's.
-        let copied = renewal.copy_on(|| self.read());
+        let copied = renewal.copy_on(|| self.snapshot());
         let may_go_on = renewal.may_go_on();
         drop(slot);
         match copied {
@@ -299,13 +296,16 @@ impl Index for RedbIndex {
         }
     }
 
-    fn renew_into(&self, place: IndexPlace) {
+    /// Sets the folder and format of the new file into which [`Self::renew_on`] copies the index. Any copy in progress is
+    /// abandoned.
+    pub fn renew_into(&self, place: IndexPlace) {
         let mut renewal = self.renewal.lock();
         self.abandon(&mut renewal);
         *self.target.write() = place;
     }
 
-    fn install(&self) -> Result<(), IndexError> {
+    /// Durably gives a rebuilt index its final name, which replaces the old index.
+    pub fn install(&self) -> Result<(), IndexError> {
         let name = std::mem::replace(&mut *self.name.lock(), INDEX_NAME);
         if name == INDEX_NAME {
             return Ok(());
@@ -315,11 +315,15 @@ impl Index for RedbIndex {
         (renamed.and_then(|()| folder.sync_directory())).map_err(failed("put its file in place"))
     }
 
-    fn place(&self) -> IndexPlace {
+    pub fn place(&self) -> IndexPlace {
         self.place.read().clone()
     }
 
-    fn is_piece_whole(&self, piece: usize) -> Option<bool> {
+    /// Returns whether every block in one piece of the index file matches its checksum. Unused blocks are checked too.
+    ///
+    /// Pieces have a fixed size, and `piece` is the number of the one to check. Returns `None` if that piece lies past the end of
+    /// the file. Returns `Some(false)` also if the piece cannot be read, or if the file has the older, unaligned format.
+    pub fn is_piece_whole(&self, piece: usize) -> Option<bool> {
         let _writing = self.writing.lock();
         let file = self.handle_to_read().ok().and_then(|it| it.aligned.clone());
         let checked = file.and_then(|it| it.is_piece_whole(piece).ok());
@@ -331,19 +335,22 @@ impl Index for RedbIndex {
         checked.unwrap_or(Some(false))
     }
 
-    fn try_commit(&self) -> Result<(), IndexError> {
+    /// Tries an empty commit whose writes stay in memory. That reads redb's own tables, which no snapshot shows. Blocks.
+    pub fn try_commit(&self) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let overlay = self.handle_to_read()?.reread(self.cache_bytes)?;
         overlay.free_replaced_pages()
     }
 
-    fn file_facts(&self) -> Result<(u64, bool), IndexError> {
+    /// The length of the file, and whether it is [aligned](super::aligned).
+    pub fn file_facts(&self) -> Result<(u64, bool), IndexError> {
         let handle = self.handle_to_read()?;
         let len = handle.file_len().map_err(failed("measure its file"))?;
         Ok((len, handle.aligned.is_some()))
     }
 
-    fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError> {
+    /// [Prefetches](super::prefetch) the given entries, which must be sorted. With `None`, reads the whole file if it is small. Blocks.
+    pub fn prefetch(&self, entries: Option<&[WantedEntry<'_>]>) -> Result<(), IndexError> {
         let handle = self.handle_to_read()?;
         let Some(entries) = entries else {
             handle.read_whole(usize::MAX);
@@ -352,7 +359,8 @@ impl Index for RedbIndex {
         handle.prefetch(entries)
     }
 
-    fn stop_renewal(&self) {
+    /// Stops copying the index to a new file, and discards the partly written file.
+    pub fn stop_renewal(&self) {
         self.abandon(&mut self.renewal.lock());
     }
 }

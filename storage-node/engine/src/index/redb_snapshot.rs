@@ -11,8 +11,9 @@ use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
 use super::sums::{self, StoredSums};
 use super::tables::{self, CHECKPOINT, Definition};
-use super::{IndexError, RowList, RowRange, Snapshot, doubt, strip_checksum};
+use super::{IndexError, RowList, RowRange, doubt, strip_checksum};
 use crate::segment::record_format::FactKey;
+use crate::store::as_slice;
 use redb::ReadableTable as _;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -22,7 +23,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// A share in a redb read transaction. It keeps its handle alive, because dropping a database ends all its reads.
-pub(super) struct RedbSnapshot {
+pub struct RedbSnapshot {
     tables: Arc<OpenTables>,
     handle: Arc<DatabaseHandle>,
     /// A matching snapshot in the main redb instance, held so that the main instance does not overwrite the pages being read.
@@ -143,10 +144,8 @@ impl RedbSnapshot {
             })
         })
     }
-}
 
-impl Snapshot for RedbSnapshot {
-    fn rows(
+    pub fn rows(
         &self,
         table: RowTable,
         range: RowRange<'_>,
@@ -157,7 +156,7 @@ impl Snapshot for RedbSnapshot {
         })
     }
 
-    fn chunks(
+    pub fn chunks(
         &self,
         after: Option<ChunkId>,
         limit: usize,
@@ -178,7 +177,9 @@ impl Snapshot for RedbSnapshot {
         )
     }
 
-    fn links(&self, after: LinkKey, limit: usize) -> Result<Vec<LinkKey>, IndexError> {
+    /// Returns up to `limit` links (chunks that share another chunk's bytes) after `after`, ordered by the position of the
+    /// shared bytes.
+    pub fn links(&self, after: LinkKey, limit: usize) -> Result<Vec<LinkKey>, IndexError> {
         let after = after.encode();
         let behind = (Bound::Excluded(&after[..]), Bound::Unbounded);
         let read = |key: &[u8], value: &[u8]| Ok((LinkKey::decode(key, value)?, ()));
@@ -186,7 +187,8 @@ impl Snapshot for RedbSnapshot {
         Ok(links.into_iter().map(|(link, ())| link).collect())
     }
 
-    fn has_lists(&self) -> Result<bool, IndexError> {
+    /// Whether the index's secondary [lists] are fully built and up to date.
+    pub fn has_lists(&self) -> Result<bool, IndexError> {
         let raw = |_: &[u8], value: &[u8]| Ok(value.to_vec());
         let checkpoint = self.get(tables::META, CHECKPOINT, raw)?;
         let said = self.get(tables::LEAVES, PROGRESS, raw)?;
@@ -196,30 +198,27 @@ impl Snapshot for RedbSnapshot {
         ))
     }
 
-    fn leaf(
+    /// Returns the keys and ballots that one leaf (hash bucket) lists, in key order.
+    pub fn leaf(
         &self,
         leaf: Leaf,
         (from, to): RowRange<'_>,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Ballot)>, IndexError> {
         let from = match from {
-            Bound::Included(key) => Bound::Included(leaf.key(key)),
-            Bound::Excluded(key) => Bound::Excluded(leaf.key(key)),
             Bound::Unbounded => Bound::Included(leaf.key(&[])),
+            bound => bound.map(|key| leaf.key(key)),
         };
         let to = match to {
-            Bound::Included(key) => Bound::Included(leaf.key(key)),
-            Bound::Excluded(key) => Bound::Excluded(leaf.key(key)),
             Bound::Unbounded => Bound::Excluded(leaf.end()),
+            bound => bound.map(|key| leaf.key(key)),
         };
-        let range = (
-            from.as_ref().map(|key| &key[..]),
-            to.as_ref().map(|key| &key[..]),
-        );
+        let range = (as_slice(&from), as_slice(&to));
         self.range(tables::LEAVES, range, limit, lists::decode)
     }
 
-    fn listed_rows(
+    /// Returns the object rows within `range` that are on the given secondary list.
+    pub fn listed_rows(
         &self,
         list: RowList,
         range: RowRange<'_>,
@@ -235,7 +234,8 @@ impl Snapshot for RedbSnapshot {
         })
     }
 
-    fn listed(
+    /// Returns up to `limit` entries after `after` from the table `leaves`, which lists all rows and chunks by hash bucket.
+    pub fn listed(
         &self,
         after: Option<&LeafEntry>,
         limit: usize,
@@ -247,13 +247,13 @@ impl Snapshot for RedbSnapshot {
         Ok(listed.into_iter().map(|(entry, ())| entry).collect())
     }
 
-    fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError> {
+    pub fn facts(&self) -> Result<Vec<(FactKey, FactEntry)>, IndexError> {
         self.range(tables::FACTS, ALL, usize::MAX, |key, value| {
             Ok((decode_fact_key(key)?, FactEntry::decode(key, value)?))
         })
     }
 
-    fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError> {
+    pub fn segments(&self) -> Result<BTreeMap<u64, SegmentEntry>, IndexError> {
         let segments = self.range(tables::SEGMENTS, ALL, usize::MAX, |key, value| {
             let number = key
                 .try_into()
@@ -266,11 +266,12 @@ impl Snapshot for RedbSnapshot {
         Ok(segments.into_iter().collect())
     }
 
-    fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError> {
+    pub fn digests(&self) -> Result<Vec<(PartitionId, Digest)>, IndexError> {
         self.range(tables::DIGESTS, ALL, usize::MAX, Digest::decode)
     }
 
-    fn sums(&self) -> Result<(StoredSums, bool), IndexError> {
+    /// Returns the stored usage totals, and whether they are up to date. They are up to date if the last checkpoint wrote them.
+    pub fn sums(&self) -> Result<(StoredSums, bool), IndexError> {
         let raw = |_: &[u8], value: &[u8]| Ok(value.to_vec());
         let checkpoint = self.get(tables::META, CHECKPOINT, raw)?;
         let progress = self.get(tables::SUMS, PROGRESS, raw)?;
@@ -282,11 +283,13 @@ impl Snapshot for RedbSnapshot {
         Ok((StoredSums { totals, reached }, are_current))
     }
 
-    fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError> {
+    /// Returns the last checkpoint, or `None` if none was ever written.
+    pub fn checkpoint(&self) -> Result<Option<CheckpointFacts>, IndexError> {
         self.get(tables::META, CHECKPOINT, CheckpointFacts::decode)
     }
 
-    fn is_over(&self) -> bool {
+    /// Whether the index file has been reopened since this snapshot was taken. Its pages may then have been overwritten.
+    pub fn is_over(&self) -> bool {
         let writer = self.held.as_deref().unwrap_or(self);
         writer.handle.is_over()
     }

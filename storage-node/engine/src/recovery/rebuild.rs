@@ -12,7 +12,7 @@ use crate::index::facts::Stamp;
 use crate::index::place::IndexPlace;
 use crate::index::redb_index::{INDEX_NAME, RedbIndex};
 use crate::index::rows::index_key;
-use crate::index::{Index, IndexError};
+use crate::index::IndexError;
 use crate::inventory::{Inventory, mismatch};
 use crate::pin::remove_if_there;
 use crate::segment::record_format::Entry;

@@ -3,7 +3,7 @@
 use crate::index::digest::Digest;
 use crate::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
 use crate::index::redb_index::RedbIndex;
-use crate::index::{Index, IndexError};
+use crate::index::IndexError;
 use crate::inventory::{Inventory, mismatch};
 use crate::segment::record_format::FactKey;
 use crate::store::State;

@@ -15,7 +15,9 @@ use crate::index::links::LinkKey;
 use crate::index::lists::{LeafEntry, ListKind, may_hold_garbage};
 use crate::index::prefetch::SMALL_INDEX_BYTES;
 use crate::index::rows::RowTable;
-use crate::index::{Index, IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
+use crate::index::redb_index::RedbIndex;
+use crate::index::redb_snapshot::RedbSnapshot;
+use crate::index::{IndexError, PIECE_BYTES, RowList, TRIES, doubt};
 use crate::segment::location::Position;
 use crate::types::EngineError;
 use crate::{Engine, Inner};
@@ -36,7 +38,7 @@ const ENTRY_BYTES: usize = 100;
 
 /// A walk through one whole snapshot of the index.
 struct IndexScan {
-    snapshot: Box<dyn Snapshot>,
+    snapshot: RedbSnapshot,
     stage: Stage,
     counts: TableCounts,
     digests: HashMap<PartitionId, Digest>,
@@ -72,7 +74,7 @@ enum Stage {
 }
 
 /// Verifies a small index at a start, when damage costs only a short rebuild. Found later, it would close the disk until a restart.
-pub(crate) fn check_small_index(index: &dyn Index) -> Result<(), IndexError> {
+pub(crate) fn check_small_index(index: &RedbIndex) -> Result<(), IndexError> {
     const BYTES_MAX: u64 = 64 << 20;
     let (len, is_aligned) = index.file_facts()?;
     let mut pieces = (0..).map_while(|piece| index.is_piece_whole(piece));
@@ -88,7 +90,7 @@ pub(crate) fn check_small_index(index: &dyn Index) -> Result<(), IndexError> {
 }
 
 impl IndexScan {
-    fn new(snapshot: Box<dyn Snapshot>) -> Self {
+    fn new(snapshot: RedbSnapshot) -> Self {
         Self {
             snapshot,
             stage: Stage::Rows(RowTable::Objects, None),

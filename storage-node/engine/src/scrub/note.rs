@@ -7,6 +7,7 @@
 //! Nothing depends on it: a torn or rotten file counts as missing.
 
 use crate::Engine;
+use crate::disk::open_or_create;
 use crate::recovery::io_failure;
 use crate::types::EngineError;
 use std::io::{self, IoSlice};
@@ -43,12 +44,7 @@ impl Engine {
             inner.store.gate.check()?;
             let disk = &inner.store.disk;
             let write = || -> io::Result<()> {
-                let file = match disk.open(NOTE_NAME) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                        disk.create(NOTE_NAME, 0)?
-                    }
-                    opened => opened?,
-                };
+                let file = open_or_create(&**disk, NOTE_NAME)?;
                 let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
                 let mut head = MAGIC.to_vec();
                 head.extend_from_slice(&len.to_le_bytes());

@@ -252,11 +252,7 @@ pub(crate) fn changes_in(
 }
 
 pub(crate) fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
-    match bound {
-        Bound::Included(key) => Bound::Included(key),
-        Bound::Excluded(key) => Bound::Excluded(key),
-        Bound::Unbounded => Bound::Unbounded,
-    }
+    bound.as_ref().map(Vec::as_slice)
 }
 
 /// Whether the range is empty. `BTreeMap::range` panics on some empty ranges, such as one that ends before it starts.
