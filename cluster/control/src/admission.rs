@@ -15,7 +15,6 @@ use crate::replacement;
 use crate::token::JoinToken;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{Layout, NodeEntry};
-use ringfort_types::id::Payload;
 use ringfort_wire::authority::{Authority, TOKEN_HALF, request_key_digest};
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::environment::Environment;
@@ -24,7 +23,7 @@ use ringfort_wire::join::SecretDigest;
 use ringfort_wire::message::{
     FetchAuthorityReply, FetchAuthorityRequest, JoinReply, JoinRequest, PingRequest, Role,
 };
-use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
+use ringfort_wire::transport::{BoxFuture, Transport, ask_node};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -389,22 +388,8 @@ impl Admission {
         // Ask the expected holders first; a node that has left the set may still hold it.
         asked.sort_by_key(|node| !control.contains(node));
         for node in asked.into_iter().filter(|node| *node != self.node) {
-            let (request, payload) = (FetchAuthorityRequest {}, Payload::new());
-            let reply = call(
-                transport,
-                node,
-                Lane::Metadata,
-                request,
-                payload,
-                ASK_WITHIN,
-            )
-            .await;
-            let Ok((
-                FetchAuthorityReply::Held {
-                    key, certificate, ..
-                },
-                _,
-            )) = reply
+            let reply = ask_node(transport, node, FetchAuthorityRequest {}, ASK_WITHIN).await;
+            let Ok(FetchAuthorityReply::Held { key, certificate, .. }) = reply
             else {
                 continue;
             };

@@ -12,13 +12,12 @@ use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::quorum::majority;
-use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{
     ClaimAnswer, ClaimDisksReply, DiskClaim, SeenHorizonsReply, SeenHorizonsRequest,
 };
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -165,9 +164,8 @@ impl Claims {
                 if node == self.inner.node {
                     return Some((node, self.seen(&request).horizons));
                 }
-                let (lane, transport) = (Lane::Metadata, self.inner.transport.as_ref());
-                let reply = call(transport, node, lane, request, Payload::new(), SEEN_WITHIN);
-                reply.await.ok().map(|(reply, _)| (node, reply.horizons))
+                let reply = ask_node(&*self.inner.transport, node, request, SEEN_WITHIN);
+                Some((node, reply.await.ok()?.horizons))
             }
         });
         let answered: Vec<_> = futures_util::future::join_all(asked).await;

@@ -28,11 +28,10 @@ use ringfort_ring::assign::{CopyReports, MoveProgress};
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout, Row};
 use ringfort_ring::liveness::{self, Liveness, LivenessSettings, Verdict};
-use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{NodeHealthReply, NodeHealthRequest, SyncStatusRequest};
-use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
+use ringfort_wire::transport::{BoxFuture, Transport, ask_node};
 use space::SpaceSurvey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -340,22 +339,11 @@ impl Conductor {
 
     async fn ask(&self, layout: &Layout) -> Reports {
         let asked = layout.nodes.iter().map(|node| async {
-            let (lane, transport) = (Lane::Metadata, self.transport.as_ref());
-            let request = SyncStatusRequest {};
-            let reply = call(
-                transport,
-                node.id,
-                lane,
-                request,
-                Payload::new(),
-                ASK_WITHIN,
-            )
-            .await;
-            (node.id, reply.map(|(reply, _)| reply).ok())
+            let reply = ask_node(&*self.transport, node.id, SyncStatusRequest {}, ASK_WITHIN);
+            Some((node.id, reply.await.ok()?))
         });
         let replies = futures_util::future::join_all(asked).await;
-        let replies = replies.into_iter();
-        Reports::new(replies.filter_map(|(node, reply)| Some((node, reply?))))
+        Reports::new(replies.into_iter().flatten())
     }
 
     /// What the nodes measure, if it is time to ask.
@@ -368,11 +356,8 @@ impl Conductor {
             return None;
         }
         let asked = layout.nodes.iter().map(|node| async {
-            let (lane, transport) = (Lane::Metadata, self.transport.as_ref());
-            let request = NodeHealthRequest {};
-            let payload = Payload::new();
-            let reply = call(transport, node.id, lane, request, payload, ASK_WITHIN).await;
-            Some((node.id, reply.ok()?.0))
+            let reply = ask_node(&*self.transport, node.id, NodeHealthRequest {}, ASK_WITHIN);
+            Some((node.id, reply.await.ok()?))
         });
         let replies = futures_util::future::join_all(asked).await;
         Some(replies.into_iter().flatten().collect())

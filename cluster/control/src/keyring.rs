@@ -14,12 +14,11 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ringfort_jobs::report;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::Layout;
-use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{FetchKeysReply, FetchKeysRequest, KeyringEntry, keyring_digest};
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -141,19 +140,12 @@ impl Keyring {
         let unless = Some(keyring_digest(&self.entries().await));
         let mut replies = FuturesUnordered::new();
         for node in peers {
-            let (request, payload) = (FetchKeysRequest { unless }, Payload::new());
-            replies.push(call(
-                transport,
-                node,
-                Lane::Metadata,
-                request,
-                payload,
-                PULL_TIMEOUT,
-            ));
+            let request = FetchKeysRequest { unless };
+            replies.push(ask_node(transport, node, request, PULL_TIMEOUT));
         }
         while let Some(reply) = replies.next().await {
             // The conductor reports nodes that do not answer.
-            if let Ok((reply, _)) = reply
+            if let Ok(reply) = reply
                 && !reply.entries.is_empty()
             {
                 self.entries.lock().extend(reply.entries);

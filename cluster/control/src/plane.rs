@@ -16,14 +16,13 @@ use ringfort_ring::control::{Proposer, Step, place};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Incarnation, NodeId};
 use ringfort_ring::layout::Layout;
-use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, ControlAcceptReply, ControlAcceptRequest, ControlPrepareReply, ControlPrepareRequest,
 };
 use ringfort_wire::task::spawn_boxed;
-use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
+use ringfort_wire::transport::{BoxFuture, Transport, ask_node};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -342,11 +341,7 @@ impl ControlPlane {
     ) -> BoxFuture<Result<C::Reply, CallError>> {
         let transport = Arc::clone(&self.inner.transport);
         let deadline = self.inner.options.call_timeout;
-        Box::pin(async move {
-            let (lane, payload) = (Lane::Metadata, Payload::new());
-            let asked = call(transport.as_ref(), node, lane, request, payload, deadline);
-            asked.await.map(|(reply, _)| reply)
-        })
+        Box::pin(async move { ask_node(&*transport, node, request, deadline).await })
     }
 
     /// Says where the nodes are that the layout known here does not name.

@@ -9,10 +9,9 @@ use futures_util::stream;
 use ringfort_ring::control::place;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::Layout;
-use ringfort_types::id::Payload;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::OfferLayoutRequest;
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,16 +125,7 @@ impl Push {
         let request = OfferLayoutRequest {
             layout: Layout::clone(layout),
         };
-        let (lane, payload) = (Lane::Metadata, Payload::new());
-        let offered = call(
-            self.transport.as_ref(),
-            node,
-            lane,
-            request,
-            payload,
-            self.call_timeout,
-        );
-        let outcome = offered.await;
+        let outcome = ask_node(&*self.transport, node, request, self.call_timeout).await;
         let mut owed = self.owed.lock();
         if !owed
             .layout

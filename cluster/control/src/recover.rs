@@ -18,7 +18,6 @@ use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding, Row};
 use ringfort_ring::recover::{Fate, Loss, Recovery, recover};
-use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
@@ -26,7 +25,7 @@ use ringfort_wire::message::{
     TakeRecoveryRequest,
 };
 use ringfort_wire::task::boxed;
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -276,9 +275,7 @@ impl Recoverer {
     }
 
     async fn ask<C: Call>(&self, node: NodeId, request: C) -> Result<C::Reply, CallError> {
-        let (transport, lane) = (self.transport.as_ref(), Lane::Metadata);
-        let asked = call(transport, node, lane, request, Payload::new(), ASK_WITHIN);
-        asked.await.map(|(reply, _)| reply)
+        ask_node(&*self.transport, node, request, ASK_WITHIN).await
     }
 }
 

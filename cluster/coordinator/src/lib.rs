@@ -120,7 +120,7 @@ use ringfort_wire::message::{
 };
 use ringfort_wire::task::boxed;
 use ringfort_wire::timeline::Timeline;
-use ringfort_wire::transport::{Lane, Transport, call, typed};
+use ringfort_wire::transport::{Lane, Transport, ask_node, typed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -463,24 +463,21 @@ impl Coordinator {
             let request = ChangeLayoutRequest {
                 change: change.clone(),
             };
-            let transport = self.inner.transport.as_ref();
-            let lane = Lane::Metadata;
-            let payload = Bytes::new();
-            match call(transport, node, lane, request, payload, CHANGE_WITHIN).await {
-                Ok((ChangeLayoutReply::Changed { version }, _)) => return Ok(version),
+            match ask_node(&*self.inner.transport, node, request, CHANGE_WITHIN).await {
+                Ok(ChangeLayoutReply::Changed { version }) => return Ok(version),
                 // During an upgrade, this node may run software that is too old to parse the change. Try the next node.
-                Ok((ChangeLayoutReply::Refused(why), _)) if is_for_newer_releases(&why) => {
+                Ok(ChangeLayoutReply::Refused(why)) if is_for_newer_releases(&why) => {
                     silent.push(why);
                 }
                 // This refusal may only mean that the change has been made already. We asked another node earlier, which reported
                 // a disk error but may have applied the change first.
-                Ok((ChangeLayoutReply::Refused(why), _)) if may_be_made => {
+                Ok(ChangeLayoutReply::Refused(why)) if may_be_made => {
                     return match why == UNCHANGED {
                         true => Ok(self.layout().map_or(0, |known| known.version)),
                         false => Err(format!("{why}; the change may already have been made")),
                     };
                 }
-                Ok((ChangeLayoutReply::Refused(why), _)) => return Err(why),
+                Ok(ChangeLayoutReply::Refused(why)) => return Err(why),
                 // This node never got the request, so it is safe to ask another.
                 Err(CallError::Unreachable(why)) => silent.push(why),
                 // This node cannot write to its disk, but another can lead the change.

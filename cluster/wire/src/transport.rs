@@ -168,6 +168,21 @@ pub async fn call<C: Call>(
     typed::<C>(transport.send(node, lane, request, payload, deadline).await)
 }
 
+/// Like [`call`], on the metadata lane, for a request and an answer that carry no payload.
+///
+/// # Errors
+/// As [`call`].
+pub async fn ask_node<C: Call>(
+    transport: &dyn Transport,
+    node: NodeId,
+    request: C,
+    deadline: Duration,
+) -> Result<C::Reply, CallError> {
+    let request = request.into_request();
+    let sent = transport.send(node, Lane::Metadata, request, Payload::new(), deadline);
+    Ok(typed::<C>(sent.await)?.0)
+}
+
 /// The outcome of a typed request.
 ///
 /// # Errors

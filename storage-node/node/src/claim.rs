@@ -14,12 +14,11 @@ use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Era, NodeId};
 use ringfort_ring::layout::{DiskStanding, Layout};
-use ringfort_types::id::Payload;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::message::{
     ClaimAnswer, ClaimDisksRequest, DiskFault, PinRequest, PinState, PinStatus,
 };
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,19 +128,10 @@ pub(crate) async fn end_outdated_pin(node: &Node, disk: &DiskReplica, transport:
         true => PinRequest::ShowBooted,
         false => PinRequest::Show,
     };
-    let ask = |node| {
-        call(
-            transport,
-            node,
-            Lane::Metadata,
-            request,
-            Payload::new(),
-            DECIDE_WITHIN,
-        )
-    };
+    let ask = |node| ask_node(transport, node, request, DECIDE_WITHIN);
     while let Some((own, layout)) = disk.engine().booted_pin().zip(node.layout()) {
         let replies = join_all(layout.nodes.iter().map(|it| ask(it.id))).await;
-        let disks = replies.into_iter().flatten().flat_map(|it| it.0.disks);
+        let disks = replies.into_iter().flatten().flat_map(|it| it.disks);
         let answers = BTreeMap::from_iter(disks.filter_map(|(id, pin)| Some((id, pin.ok()?))));
         let used = (layout.disks.iter()).filter(|it| it.standing != DiskStanding::Out);
         let pins = Vec::from_iter(used.map(|it| answers.get(&it.id)));
@@ -196,17 +186,8 @@ async fn ask(
         node,
         claims: vec![disk.claim(given_up)],
     };
-    let lane = Lane::Metadata;
-    let reply = call(
-        transport,
-        control,
-        lane,
-        request,
-        Payload::new(),
-        DECIDE_WITHIN,
-    )
-    .await;
-    let (reply, _) = reply.map_err(|error| error.to_string())?;
+    let reply = ask_node(transport, control, request, DECIDE_WITHIN).await;
+    let reply = reply.map_err(|error| error.to_string())?;
     let answer = reply.answers.into_iter().next();
     let answer = answer.ok_or_else(|| "its reply contains no answer".to_owned())?;
     Ok((reply.place, answer))

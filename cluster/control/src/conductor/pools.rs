@@ -6,9 +6,8 @@ use ringfort_ring::id::{DiskId, Epoch, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::{Pool, PoolId, PoolState};
 use ringfort_ring::quorum::Replica;
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{DigestsRequest, PinRequest, PinState};
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -117,23 +116,14 @@ async fn ask(
                 let request = DigestsRequest {
                     replicas: batch.to_vec(),
                 };
-                let reply = call(
-                    transport,
-                    node,
-                    Lane::Metadata,
-                    request,
-                    Payload::new(),
-                    ASK_WITHIN,
-                )
-                .await;
+                let reply = ask_node(transport, node, request, ASK_WITHIN).await;
                 // A pinned disk keeps the chunks that it has deleted, and a restore needs their pool.
-                let (show, lane) = (PinRequest::Show, Lane::Metadata);
-                let pins = call(transport, node, lane, show, Payload::new(), ASK_WITHIN).await;
-                let (_, pin) = pins.ok()?.0.disks.into_iter().find(|it| it.0 == *disk)?;
+                let pins = ask_node(transport, node, PinRequest::Show, ASK_WITHIN).await;
+                let (_, pin) = pins.ok()?.disks.into_iter().find(|it| it.0 == *disk)?;
                 if pin.ok()?.is_some_and(|it| it.state == PinState::Held) {
                     return Some(Vec::from_iter(batch.iter().map(|it| (*it, false))));
                 }
-                let answers = batch.iter().zip(reply.ok()?.0.digests);
+                let answers = batch.iter().zip(reply.ok()?.digests);
                 let answers =
                     answers.filter_map(|(asked, digest)| Some((*asked, digest?.chunks.is_empty())));
                 Some(answers.collect::<Vec<_>>())

@@ -6,11 +6,10 @@ use super::reports::Reports;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::space::{DiskReport, Space};
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{
     Call, NodeHealthRequest, NodeStatusRequest, PartitionSizesRequest, disk_reports,
 };
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -64,7 +63,5 @@ async fn ask_node(
 }
 
 async fn ask<C: Call>(transport: &dyn Transport, node: NodeId, request: C) -> Option<C::Reply> {
-    let (lane, payload) = (Lane::Metadata, Payload::new());
-    let reply = call(transport, node, lane, request, payload, ASK_WITHIN).await;
-    reply.ok().map(|(reply, _)| reply)
+    ask_node(transport, node, request, ASK_WITHIN).await.ok()
 }

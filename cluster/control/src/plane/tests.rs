@@ -12,11 +12,12 @@ use ringfort_ring::change::{Change, LayoutChange};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{BootId, ClusterId, Epoch, Era};
 use ringfort_ring::level::Level;
+use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::identity::Name;
 use ringfort_wire::message::{ClaimAnswer, ClaimDisksRequest, DiskClaim, Request, Response, Role};
 use ringfort_wire::release::Release;
-use ringfort_wire::transport::{ConnectedMember, Peer, Service};
+use ringfort_wire::transport::{ConnectedMember, Lane, Peer, Service};
 
 /// What a node answers beside the control register.
 struct Nothing;

@@ -9,6 +9,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Epoch, Incarnation};
 use ringfort_ring::layout::{DiskEntry, Member, Members, Row};
+use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     ControlAcceptReply, ControlAcceptRequest, Request, Response, SurveyRecoveryReply,

@@ -6,9 +6,8 @@
 use super::Node;
 use futures_util::future::{FutureExt as _, select_ok};
 use ringfort_jobs::Clients;
-use ringfort_types::id::Payload;
 use ringfort_wire::message::{ReadTrafficRequest, TrafficHistory};
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::{Transport, ask_node};
 use std::time::Duration;
 
 const ATTEMPTS_MAX: u32 = 10;
@@ -34,12 +33,9 @@ impl Node {
         if nodes.is_empty() {
             return None;
         }
-        let mut calls = Vec::new();
-        for node in nodes {
-            let (request, payload) = (ReadTrafficRequest {}, Payload::new());
-            calls.push(call(transport, node, Lane::Metadata, request, payload, DEADLINE).boxed());
-        }
-        let ((history, _), _) = select_ok(calls).await.ok()?;
+        let ask = |node| ask_node(transport, node, ReadTrafficRequest {}, DEADLINE).boxed();
+        let calls: Vec<_> = nodes.into_iter().map(ask).collect();
+        let (history, _) = select_ok(calls).await.ok()?;
         Some(history)
     }
 }
