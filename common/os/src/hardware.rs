@@ -3,6 +3,7 @@
 //! The answer comes from Linux's `/proc` and `/sys`, which containers share with their host. On other systems, everything is
 //! unknown. Nothing here sees through a hypervisor, a RAID controller or a storage network.
 
+use crate::mounts::{Mount, unescape};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -43,16 +44,16 @@ impl Kernel<'_> {
     fn devices_of(&self, path: &Path, layers: u8) -> Option<BTreeSet<String>> {
         let layers = layers.checked_sub(1)?;
         let table = read(&self.root.join("proc/self/mountinfo"))?;
-        let mount = Mount::holding(&table, path)?;
+        let mount = mount_holding(&table, path)?;
         let named = |name: String| Some(BTreeSet::from([name]));
-        match mount.kind {
-            "btrfs" => self.drives_of_all(&self.btrfs_members(mount.source)?, layers),
+        match mount.kind.as_str() {
+            "btrfs" => self.drives_of_all(&self.btrfs_members(&mount.source)?, layers),
             // A container cannot see this folder of its host, so the device of its root file system stays unknown.
-            "overlay" => self.devices_of(&unescaped(mount.option("upperdir=")?), layers),
+            "overlay" => self.devices_of(&unescape(mount.option("upperdir=")?), layers),
             "zfs" => named(format!("zfs:{}", mount.source.split('/').next()?)),
-            "tmpfs" => named(format!("tmpfs:{}", mount.number)),
+            "tmpfs" => named(format!("tmpfs:{}", mount.device)),
             "nfs" | "nfs4" | "cifs" | "smb3" => named(format!("//{}", mount.option("addr=")?)),
-            _ => self.drives_of(&self.root.join("sys/dev/block").join(mount.number), layers),
+            _ => self.drives_of(&self.root.join("sys/dev/block").join(mount.device), layers),
         }
     }
 
@@ -93,54 +94,18 @@ impl Kernel<'_> {
     }
 }
 
-/// A line of `/proc/self/mountinfo`.
-struct Mount<'a> {
-    /// The device, as `MAJOR:MINOR`.
-    number: &'a str,
-    point: PathBuf,
-    kind: &'a str,
-    source: &'a str,
-    options: &'a str,
-}
-
-impl<'a> Mount<'a> {
-    /// Finds the mount that holds `path`.
-    ///
-    /// The device's number goes first, because a later mount may cover one with a longer path. But a subvolume of Btrfs has a
-    /// number that no line has, so the longest path decides otherwise.
-    fn holding(table: &'a str, path: &Path) -> Option<Self> {
-        let path = path.canonicalize().ok()?;
-        let device = rustix::fs::stat(&path).ok()?.st_dev;
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-        let number = format!("{major}:{minor}");
-        let mounts = table.lines().filter_map(Self::parse);
-        let above = mounts.filter(|it| path.starts_with(&it.point));
-        above.max_by_key(|it| (it.number == number, it.point.as_os_str().len()))
-    }
-
-    fn parse(line: &'a str) -> Option<Self> {
-        let (place, file_system) = line.split_once(" - ")?;
-        let (mut place, mut file_system) = (place.split(' '), file_system.split(' '));
-        Some(Self {
-            number: place.nth(2)?,
-            point: unescaped(place.nth(1)?),
-            kind: file_system.next()?,
-            source: file_system.next()?,
-            options: file_system.next()?,
-        })
-    }
-
-    fn option(&self, prefix: &str) -> Option<&'a str> {
-        let mut options = self.options.split(',');
-        options.find_map(|it| it.strip_prefix(prefix))
-    }
-}
-
-/// The kernel writes the separators of its table in octal where a path contains them.
-fn unescaped(path: &str) -> PathBuf {
-    let plain =
-        |path: String, it: char| path.replace(&format!("\\{:03o}", u32::from(it)), &it.to_string());
-    " \t\n,\\".chars().fold(path.to_owned(), plain).into()
+/// Finds the mount that holds `path`.
+///
+/// The device's number goes first, because a later mount may cover one with a longer path. But a subvolume of Btrfs has a number
+/// that no line has, so the longest path decides otherwise.
+fn mount_holding(table: &str, path: &Path) -> Option<Mount> {
+    let path = path.canonicalize().ok()?;
+    let device = rustix::fs::stat(&path).ok()?.st_dev;
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let number = format!("{major}:{minor}");
+    let mounts = table.lines().filter_map(Mount::parse);
+    let above = mounts.filter(|it| path.starts_with(&it.point));
+    above.max_by_key(|it| (it.device == number, it.point.as_os_str().len()))
 }
 
 #[allow(clippy::disallowed_methods, reason = "only real disks ask")]

@@ -9,6 +9,7 @@ pub mod hardware;
 #[cfg(target_os = "linux")]
 mod linux;
 pub mod lock;
+pub mod mounts;
 pub mod owner;
 #[cfg(any(test, not(target_os = "linux")))]
 #[cfg_attr(

@@ -1,6 +1,7 @@
 //! Which file system a path is on, and which ones `/etc/fstab` expects. Other systems than Linux list no mounts here.
 
 use ringfort_control::file;
+use ringfort_os::mounts::{Mount, unescape};
 use rustix::fs::{major, minor, statvfs};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -46,55 +47,26 @@ impl fmt::Display for FileSystem {
     }
 }
 
-/// A line of `/proc/self/mountinfo`.
-struct Mount {
-    id: String,
-    parent: String,
-    /// `MAJOR:MINOR`.
-    device: String,
-    root: PathBuf,
-    point: PathBuf,
-    kind: String,
-    /// Those of the file system. They name a subvolume of Btrfs.
-    options: String,
+/// Whether `mount` only shows again what `below` has at that place. systemd makes such a mount for each of a unit's `ReadWritePaths`,
+/// also on a bare mount point.
+fn repeats(mount: &Mount, below: &Mount) -> bool {
+    let inside = mount.point.strip_prefix(&below.point);
+    (&mount.device, &mount.options) == (&below.device, &below.options)
+        && inside.is_ok_and(|it| below.root.join(it) == mount.root)
 }
 
-impl Mount {
-    fn parse(line: &str) -> Option<Self> {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
-        Some(Self {
-            id: mount.next()?.to_owned(),
-            parent: mount.next()?.to_owned(),
-            device: mount.next()?.to_owned(),
-            root: unescape(mount.next()?),
-            point: unescape(mount.next()?),
-            kind: file_system.next()?.to_owned(),
-            options: file_system.nth(1)?.to_owned(),
-        })
+fn lasting_id(mount: &Mount) -> Option<String> {
+    if WITH_LASTING_FSID.contains(&mount.kind.as_str()) {
+        return Some(format!("{:016x}", statvfs(&mount.point).ok()?.f_fsid));
     }
-
-    /// Whether it only shows again what `below` has at that place. systemd makes such a mount for each of a unit's `ReadWritePaths`,
-    /// also on a bare mount point.
-    fn repeats(&self, below: &Self) -> bool {
-        let inside = self.point.strip_prefix(&below.point);
-        (&self.device, &self.options) == (&below.device, &below.options)
-            && inside.is_ok_and(|it| below.root.join(it) == self.root)
-    }
-
-    fn lasting_id(&self) -> Option<String> {
-        if WITH_LASTING_FSID.contains(&self.kind.as_str()) {
-            return Some(format!("{:016x}", statvfs(&self.point).ok()?.f_fsid));
-        }
-        let links = Path::new("/dev/disk/by-uuid");
-        let number = |device| format!("{}:{}", major(device), minor(device));
-        let mut names = file::names_in(links).ok()??.into_iter();
-        let own = names.find(|name| {
-            let found = links.join(name).metadata();
-            found.is_ok_and(|it| number(it.rdev() as _) == self.device)
-        });
-        own?.into_string().ok()
-    }
+    let links = Path::new("/dev/disk/by-uuid");
+    let number = |device| format!("{}:{}", major(device), minor(device));
+    let mut names = file::names_in(links).ok()??.into_iter();
+    let own = names.find(|name| {
+        let found = links.join(name).metadata();
+        found.is_ok_and(|it| number(it.rdev() as _) == mount.device)
+    });
+    own?.into_string().ok()
 }
 
 /// The mounts that this process sees, and those that it should see.
@@ -142,7 +114,7 @@ impl MountTable {
             mount_point: mount.point.clone(),
             root: mount.root.clone(),
             kind: mount.kind.clone(),
-            id: mount.lasting_id(),
+            id: lasting_id(mount),
         })
     }
 
@@ -167,7 +139,7 @@ impl MountTable {
         let chain = std::iter::successors(Some(top), |of| above.iter().find(|it| is_child(it, of)));
         // `autofs` stands in for a file system that is not mounted.
         let chain = chain.copied().filter(|it| it.kind != "autofs");
-        chain.reduce(|below, it| if it.repeats(below) { below } else { it })
+        chain.reduce(|below, it| if repeats(it, below) { below } else { it })
     }
 }
 
@@ -195,18 +167,6 @@ pub(crate) fn resolve(path: &Path) -> PathBuf {
         }
     }
     path
-}
-
-/// Both tables write white space and backslashes in octal.
-fn unescape(field: &str) -> PathBuf {
-    let codes = [
-        (r"\040", " "),
-        (r"\011", "\t"),
-        (r"\012", "\n"),
-        (r"\134", r"\"),
-    ];
-    let replace = |text: String, (code, letter): (&str, &str)| text.replace(code, letter);
-    codes.into_iter().fold(field.to_owned(), replace).into()
 }
 
 #[allow(clippy::unwrap_used, reason = "test code")]
