@@ -3,7 +3,7 @@
 //! `ringfort node` has one node, `ringfort server` one or several, and the simulation of whole clusters one per machine. The
 //! caller supplies what differs: the network, the clock, how members are admitted, and when the process ends.
 
-use crate::node::{Node, NodeConfig, NodeStartError, OpenDisk};
+use crate::node::{Node, NodeConfig, NodeStartError, OpenDisk, open_os_disk};
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};
 use ringfort_control::announce::announce_arrival;
@@ -71,14 +71,7 @@ impl OpenNode {
         environment: Environment,
         layouts: &Arc<LayoutStore>,
     ) -> Result<Self, OpenError> {
-        let (acceptor, shares_device) = Self::prepare(folder, &config, layouts)?;
-        let node = Node::open(config, environment, layouts.subscribe())?;
-        Ok(Self {
-            node,
-            folder: folder.to_owned(),
-            acceptor,
-            shares_device,
-        })
+        Self::open_on(Arc::new(open_os_disk), folder, config, environment, layouts)
     }
 
     /// As [`OpenNode::open`], on disks that the caller supplies.
@@ -92,31 +85,21 @@ impl OpenNode {
         environment: Environment,
         layouts: &Arc<LayoutStore>,
     ) -> Result<Self, OpenError> {
-        let (acceptor, shares_device) = Self::prepare(folder, &config, layouts)?;
+        create_folder(folder)?;
+        let acceptor = ControlAcceptor::open(folder, config.id, Arc::clone(layouts))?;
+        let present = config.disks.iter().filter(|it| !config.awaited.contains(it));
+        for disk in present.clone() {
+            create_folder(disk)?;
+        }
+        let shares_device = shares_device(folder, present);
+
         let node = Node::open_on(disks, config, environment, layouts.subscribe())?;
         Ok(Self {
             node,
             folder: folder.to_owned(),
-            acceptor,
+            acceptor: Arc::new(acceptor),
             shares_device,
         })
-    }
-
-    fn prepare(
-        folder: &Path,
-        config: &NodeConfig,
-        layouts: &Arc<LayoutStore>,
-    ) -> Result<(Arc<ControlAcceptor>, bool), FileError> {
-        create_folder(folder)?;
-        let acceptor = ControlAcceptor::open(folder, config.id, Arc::clone(layouts))?;
-        let disks = config
-            .disks
-            .iter()
-            .filter(|it| !config.awaited.contains(it));
-        for disk in disks.clone() {
-            create_folder(disk)?;
-        }
-        Ok((Arc::new(acceptor), shares_device(folder, disks)))
     }
 
     /// The node.

@@ -82,6 +82,11 @@ pub struct NodeConfig {
 /// Opens the disk in a folder, for exclusive use.
 pub type OpenDisk = Arc<dyn Fn(&Path) -> io::Result<Arc<dyn Disk>> + Send + Sync>;
 
+/// Opens a real folder as a disk.
+pub(crate) fn open_os_disk(folder: &Path) -> io::Result<Arc<dyn Disk>> {
+    Ok(Arc::new(OsDisk::open(folder)?))
+}
+
 /// Why a node cannot start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeStartError {
@@ -166,8 +171,7 @@ impl Node {
         environment: Environment,
         layout: watch::Receiver<Option<Arc<Layout>>>,
     ) -> Result<Arc<Self>, NodeStartError> {
-        let of_the_system = |folder: &Path| Ok(Arc::new(OsDisk::open(folder)?) as Arc<dyn Disk>);
-        Self::open_on(Arc::new(of_the_system), config, environment, layout)
+        Self::open_on(Arc::new(open_os_disk), config, environment, layout)
     }
 
     /// As [`Node::open`], but opens the disks through `open`, which may simulate them. Each disk still needs a real folder,
