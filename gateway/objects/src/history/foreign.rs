@@ -117,7 +117,10 @@ pub enum AppendError<E> {
     Source(E),
     /// The body does not match the size, ETag or checksum that the other store announced.
     #[error("{0}")]
-    Mismatch(String),
+    Mismatch(BodyClaim),
+    /// The object has a checksum of a type that its parts cannot have, so it cannot be stored with that checksum.
+    #[error("{0}")]
+    ChecksumType(String),
     /// The version can never be stored, so a retry is pointless.
     #[error("{0}")]
     Invalid(String),
@@ -129,12 +132,18 @@ pub enum AppendError<E> {
     Store(OperationError),
 }
 
-impl<E> AppendError<E> {
-    pub(super) fn mismatch(what: &str) -> Self {
-        Self::Mismatch(format!(
-            "the bytes from the source do not match the object's {what}"
-        ))
-    }
+/// Something that the other store announces about a body. It displays as the complaint that the body does not match it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+#[strum(prefix = "the bytes from the source do not match the object's ")]
+pub enum BodyClaim {
+    Length,
+    Chunks,
+    #[strum(serialize = "ETag")]
+    ETag,
+    Checksum,
+    #[strum(serialize = "checksums of parts")]
+    PartChecksums,
 }
 
 impl<E> From<OperationError> for AppendError<E> {
@@ -144,8 +153,9 @@ impl<E> From<OperationError> for AppendError<E> {
 }
 
 impl ForeignObject {
-    /// Returns the reason why this object cannot be stored, if there is one.
-    pub(super) fn defect(&self) -> Option<&'static str> {
+    /// Fails if this object cannot be stored.
+    pub(super) fn check<E>(&self) -> Result<(), AppendError<E>> {
+        let invalid = |why: &str| Err(AppendError::Invalid(why.to_owned()));
         let pairs = self.headers.headers.iter().chain(&self.headers.metadata);
         let header_bytes: usize = pairs.map(|(name, value)| name.len() + value.len()).sum();
         let is_verifiable = |checksum: &StoredChecksum| match self.part_count {
@@ -153,17 +163,18 @@ impl ForeignObject {
             _ => self.algorithm().supports(to_type(checksum.is_composite)),
         };
         if self.size > OBJECT_BYTES_MAX || self.part_count > PARTS_MAX {
-            Some("it has more than 5 TiB or more than 10,000 parts")
+            invalid("it has more than 5 TiB or more than 10,000 parts")
         } else if self.etag.len() > ETAG_BYTES_MAX
             || !self.etag.bytes().all(|it| it.is_ascii_graphic())
         {
-            Some("its ETag is not a short ASCII text")
+            invalid("its ETag is not a short ASCII text")
         } else if header_bytes > HEADER_BYTES_MAX {
-            Some("its metadata exceeds 16 KiB")
+            invalid("its metadata exceeds 16 KiB")
         } else if !self.checksum.as_ref().is_none_or(is_verifiable) {
-            Some("the type of its checksum does not fit its parts")
+            let why = "the type of its checksum does not fit its parts";
+            Err(AppendError::ChecksumType(why.to_owned()))
         } else {
-            None
+            Ok(())
         }
     }
 
@@ -178,11 +189,11 @@ impl ForeignObject {
     pub(super) fn verify<E>(&self, parts: &[BodyDigests]) -> Result<(), AppendError<E>> {
         let size: u64 = parts.iter().map(|part| part.size).sum();
         if size != self.size || parts.len() != usize::from(self.part_count.max(1)) {
-            Err(AppendError::mismatch("length"))
+            Err(AppendError::Mismatch(BodyClaim::Length))
         } else if !self.matches_etag(parts) {
-            Err(AppendError::mismatch("ETag"))
+            Err(AppendError::Mismatch(BodyClaim::ETag))
         } else if !self.matches_checksum(parts) {
-            Err(AppendError::mismatch("checksum"))
+            Err(AppendError::Mismatch(BodyClaim::Checksum))
         } else {
             Ok(())
         }

@@ -244,19 +244,19 @@ impl HistoryHandle<'_> {
         let is_locked = |object: &ForeignObject| lock(&object.labels) != Lock::default();
         let needs_versioning = object.is_none() || version.id != VersionId::Null;
         let defect = if self.0.key.as_str().contains('\0') {
-            Some("its key contains a NUL character")
+            "its key contains a NUL character"
         } else if VersionId::parse(version.id.as_str()).ok().as_ref() != Some(&version.id) {
-            Some("its version id is not 1 to 1,024 visible ASCII characters")
+            "its version id is not 1 to 1,024 visible ASCII characters"
         } else if needs_versioning && self.0.bucket.versioning == Versioning::Unversioned {
-            Some("it has a version id or is a delete marker, but its bucket has no versioning")
+            "it has a version id or is a delete marker, but its bucket has no versioning"
         } else if version.modified_ms > MODIFIED_MS_MAX {
-            Some("its date is after the year 9999")
+            "its date is after the year 9999"
         } else if self.0.bucket.is_closed() && object.is_some_and(is_locked) {
-            Some("a lock can be set only after its version is stored")
+            "a lock can be set only after its version is stored"
         } else {
-            object.and_then(ForeignObject::defect)
+            return object.map_or(Ok(()), ForeignObject::check);
         };
-        defect.map_or(Ok(()), |why| Err(AppendError::Invalid(why.to_owned())))
+        Err(AppendError::Invalid(defect.to_owned()))
     }
 
     pub(super) async fn commit<E>(

@@ -7,7 +7,7 @@ use super::append::Append;
 use super::locks::OWN_RETENTION;
 use super::pieces::is_customers;
 use super::{
-    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
+    AppendError, BodyClaim, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
     ReplicaLabels, ReplicaObject, ReplicationState,
 };
 use crate::{BodySource, NewObject, ObjectHandle, PendingChunks};
@@ -363,10 +363,10 @@ impl ObjectHandle<'_> {
         while let Some(bytes) = source.next_bytes().await? {
             let stored = writer.import_sealed(&mut received, &bytes).await?;
             let rest = stored.and_then(|stored| left.checked_sub(stored));
-            left = rest.ok_or_else(|| AppendError::mismatch("chunks"))?;
+            left = rest.ok_or(AppendError::Mismatch(BodyClaim::Chunks))?;
         }
         if left > 0 || !received.is_empty() {
-            return Err(AppendError::mismatch("length").into());
+            return Err(AppendError::Mismatch(BodyClaim::Length).into());
         }
         Ok(writer)
     }
@@ -412,11 +412,12 @@ impl From<AppendError<Self>> for OperationError {
         let code = match error {
             AppendError::Source(error) | AppendError::Store(error) => return error,
             AppendError::Mismatch(_) => ErrorCode::BadDigest,
-            AppendError::Invalid(_) => ErrorCode::InvalidRequest,
+            AppendError::Invalid(_) | AppendError::ChecksumType(_) => ErrorCode::InvalidRequest,
             AppendError::Outdated => ErrorCode::PreconditionFailed,
         };
         let why = match error {
-            AppendError::Mismatch(why) | AppendError::Invalid(why) => why,
+            AppendError::Mismatch(claim) => claim.to_string(),
+            AppendError::Invalid(why) | AppendError::ChecksumType(why) => why,
             _ => "the key has other versions by now".to_owned(),
         };
         S3Error::with_message(code, format!("The replica was not stored: {why}.")).into()

@@ -1,6 +1,6 @@
 //! Stores and verifies the body of an object that comes from another store.
 
-use super::{AppendError, ForeignObject, ForeignPart};
+use super::{AppendError, BodyClaim, ForeignObject, ForeignPart};
 use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
 use crate::{BodySource, NewObject, ObjectHandle, PendingChunks, WrittenBody};
@@ -76,14 +76,14 @@ impl Transfer<'_> {
                 // Stop once the parts exceed the object's size. A store that ignores `partNumber` sends the whole object for each
                 // part.
                 bytes_left = bytes_left.and_then(|left| left.checked_sub(part.size));
-                bytes_left.ok_or_else(|| AppendError::mismatch("length"))?;
+                bytes_left.ok_or(AppendError::Mismatch(BodyClaim::Length))?;
                 Ok(self.write_part(part).boxed())
             })
             .try_buffered(PARTS_AT_ONCE)
             .boxed();
 
         let first = written.try_next().await?;
-        let first = first.ok_or_else(|| AppendError::mismatch("length"))?;
+        let first = first.ok_or(AppendError::Mismatch(BodyClaim::Length))?;
         let mut body = first.body;
         let mut digests = vec![first.digests];
         while let Some(part) = written.try_next().await? {
@@ -156,7 +156,7 @@ pub(super) async fn buffer<E: Send + 'static>(
     let part = parts.try_next().await.map_err(AppendError::Source)?;
     let mut part = part
         .filter(|it| it.size == size)
-        .ok_or_else(|| AppendError::mismatch("length"))?;
+        .ok_or(AppendError::Mismatch(BodyClaim::Length))?;
     let mut pieces = Vec::new();
     while let Some(bytes) = part.next_bytes().await? {
         pieces.push(Ok(bytes));
@@ -179,7 +179,7 @@ impl<E> ForeignPart<E> {
                 self.bytes = stream::poll_fn(|_| std::task::Poll::Ready(None)).boxed();
                 Ok(None)
             }
-            _ => Err(AppendError::mismatch("length")),
+            _ => Err(AppendError::Mismatch(BodyClaim::Length)),
         }
     }
 }

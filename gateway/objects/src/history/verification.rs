@@ -5,7 +5,7 @@
 //! only wait for the result.
 
 use super::pieces::{PieceStatus, PieceUpload};
-use super::{AppendError, ForeignObject};
+use super::{AppendError, BodyClaim, ForeignObject};
 use crate::body::{hash_body, plain_checksums};
 use crate::{ObjectHandle, System};
 use bytes::Bytes;
@@ -106,7 +106,7 @@ impl ObjectHandle<'_> {
         };
         let head = upload.head(object, BodyPlace::chunks(list, upload.key()));
         if head.body.plain_size(chunks) != Some(object.size) {
-            return Err(AppendError::mismatch("length").into());
+            return Err(AppendError::Mismatch(BodyClaim::Length).into());
         }
         if upload.is_sealed_by_customer() {
             // Only the customer can decrypt an SSE-C body, so its content cannot be verified here. Each chunk was checked against
@@ -135,7 +135,7 @@ impl ObjectHandle<'_> {
             })
         };
         if parts.iter().zip(&digests).any(is_wrong) {
-            return Err(AppendError::mismatch("checksums of parts").into());
+            return Err(AppendError::Mismatch(BodyClaim::PartChecksums).into());
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use ringfort_admin_api::import::ImportSeverity;
 use ringfort_catalog::failure::OperationError;
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_objects::history::{
-    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle,
+    AppendError, BodyClaim, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle,
 };
 use ringfort_remote::{
     ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError, RemoteStore, is_implied_marker,
@@ -93,18 +93,20 @@ impl KeyTask {
         object: &mut ForeignObject,
         error: &AppendError<WorkError>,
     ) -> bool {
-        let (AppendError::Mismatch(why) | AppendError::Invalid(why)) = error else {
-            return false;
+        let claim = match error {
+            AppendError::Mismatch(claim) => *claim,
+            AppendError::ChecksumType(_) => BodyClaim::Checksum,
+            _ => return false,
         };
         let pass = &self.walk.pass;
         // Each block on a volume has a hash of its own, and the store checks an ETag before a checksum.
         let has_block_hashes = pass.job.is_from_volume();
         let is_md5 = object.etag.len() == MD5_DIGITS && hex::decode(&object.etag).is_ok();
         let is_intact = has_block_hashes || pass.is_minio() && is_md5 && !object.is_etag_opaque;
-        let message = if why.ends_with("ETag") && has_block_hashes && !object.is_etag_opaque {
+        let message = if claim == BodyClaim::ETag && has_block_hashes && !object.is_etag_opaque {
             object.is_etag_opaque = true;
             "its ETag is no digest of its bytes. They match MinIO's own hashes, so it arrives with that ETag"
-        } else if why.contains("checksum") && is_intact && object.checksum.take().is_some() {
+        } else if claim == BodyClaim::Checksum && is_intact && object.checksum.take().is_some() {
             "MinIO's checksum does not fit its bytes. They are intact, so it arrives without that checksum"
         } else {
             return false;

@@ -3,7 +3,7 @@
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_jobs::Interrupted;
-use ringfort_objects::history::AppendError;
+use ringfort_objects::history::{AppendError, BodyClaim};
 use ringfort_remote::RemoteError;
 use tokio::task::JoinError;
 
@@ -81,11 +81,11 @@ impl<E: Into<Self>> From<AppendError<E>> for WorkError {
     fn from(error: AppendError<E>) -> Self {
         match error {
             AppendError::Source(error) => error.into(),
-            AppendError::Mismatch(why) if why.ends_with("ETag") => Self::Inconsistent(format!(
+            AppendError::Mismatch(why @ BodyClaim::ETag) => Self::Inconsistent(format!(
                 "{why}. If the source's ETags are not MD5 digests, repeat `ringfort import start` with --opaque-etags"
             )),
-            AppendError::Mismatch(why) => Self::Inconsistent(why),
-            AppendError::Invalid(why) => Self::Rejected(why),
+            AppendError::Mismatch(why) => Self::Inconsistent(why.to_string()),
+            AppendError::Invalid(why) | AppendError::ChecksumType(why) => Self::Rejected(why),
             AppendError::Outdated => Self::Inconsistent("its history has changed here".to_owned()),
             AppendError::Store(error) => error.into(),
         }
