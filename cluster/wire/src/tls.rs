@@ -128,9 +128,9 @@ pub(crate) fn client_config(identity: &Identity) -> Result<Arc<ClientConfig>, Tl
     )
     .build()
     .map_err(|error| TlsError(error.to_string()))?;
-    let verifier = MemberVerifier {
-        inner,
-        cluster: identity.name().cluster,
+    let verifier = NodeVerifier {
+        trust: Trust::Member(inner, identity.name().cluster),
+        provider: Arc::clone(&provider),
     };
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&version::TLS13])?
@@ -143,8 +143,8 @@ pub(crate) fn client_config(identity: &Identity) -> Result<Arc<ClientConfig>, Tl
 /// A stranger's client configuration: it presents no certificate, and trusts the authority whose fingerprint is in its token.
 pub(crate) fn stranger_config(authority: [u8; 32]) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
-    let verifier = FingerprintVerifier {
-        authority,
+    let verifier = NodeVerifier {
+        trust: Trust::Fingerprint(authority),
         provider: Arc::clone(&provider),
     };
     let config = ClientConfig::builder_with_provider(provider)
@@ -182,14 +182,28 @@ fn peer_name(certificates: Option<&[CertificateDer<'_>]>) -> Result<Option<Name>
         .transpose()
 }
 
-/// Accepts the intended node or, for [`any_node`], any node of the cluster.
+/// Decides whether a server is a node of the cluster.
 #[derive(Debug)]
-struct MemberVerifier {
-    inner: Arc<WebPkiServerVerifier>,
-    cluster: ClusterId,
+struct NodeVerifier {
+    trust: Trust,
+    provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for MemberVerifier {
+#[derive(Debug)]
+enum Trust {
+    /// Accepts the intended node or, for [`any_node`], any node of the cluster.
+    Member(Arc<WebPkiServerVerifier>, ClusterId),
+    /// Accepts any node of the cluster whose authority has this fingerprint.
+    Fingerprint([u8; 32]),
+}
+
+impl NodeVerifier {
+    fn algorithms(&self) -> &WebPkiSupportedAlgorithms {
+        &self.provider.signature_verification_algorithms
+    }
+}
+
+impl ServerCertVerifier for NodeVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -198,76 +212,34 @@ impl ServerCertVerifier for MemberVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let meant = if *server_name == any_node() {
-            let name = name_of_node(end_entity)?;
-            if name.cluster != self.cluster {
-                return Err(CertificateError::UnknownIssuer.into());
+        match &self.trust {
+            Trust::Member(verifier, cluster) => {
+                let meant = if *server_name == any_node() {
+                    let name = name_of_node(end_entity)?;
+                    if name.cluster != *cluster {
+                        return Err(CertificateError::UnknownIssuer.into());
+                    }
+                    name.server_name()
+                } else {
+                    server_name.to_owned()
+                };
+                verifier.verify_server_cert(end_entity, intermediates, &meant, ocsp_response, now)
             }
-            name.server_name()
-        } else {
-            server_name.to_owned()
-        };
-        self.inner
-            .verify_server_cert(end_entity, intermediates, &meant, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
-}
-
-/// Accepts any node of the cluster whose authority has this fingerprint.
-#[derive(Debug)]
-struct FingerprintVerifier {
-    authority: [u8; 32],
-    provider: Arc<CryptoProvider>,
-}
-
-impl FingerprintVerifier {
-    fn algorithms(&self) -> &WebPkiSupportedAlgorithms {
-        &self.provider.signature_verification_algorithms
-    }
-}
-
-impl ServerCertVerifier for FingerprintVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let authority = intermediates
-            .iter()
-            .find(|certificate| bool::from(fingerprint(certificate).ct_eq(&self.authority)))
-            .ok_or(CertificateError::UnknownIssuer)?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(
-            roots(&authority.clone().into_owned())?,
-            Arc::clone(&self.provider),
-        )
-        .build()
-        .map_err(|error| rustls::Error::General(error.to_string()))?;
-        let name = name_of_node(end_entity)?;
-        verifier.verify_server_cert(end_entity, &[], &name.server_name(), ocsp_response, now)
+            Trust::Fingerprint(trusted) => {
+                let authority = intermediates
+                    .iter()
+                    .find(|certificate| bool::from(fingerprint(certificate).ct_eq(trusted)))
+                    .ok_or(CertificateError::UnknownIssuer)?;
+                let verifier = WebPkiServerVerifier::builder_with_provider(
+                    roots(&authority.clone().into_owned())?,
+                    Arc::clone(&self.provider),
+                )
+                .build()
+                .map_err(|error| rustls::Error::General(error.to_string()))?;
+                let meant = name_of_node(end_entity)?.server_name();
+                verifier.verify_server_cert(end_entity, &[], &meant, ocsp_response, now)
+            }
+        }
     }
 
     fn verify_tls12_signature(
