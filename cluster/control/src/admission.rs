@@ -389,7 +389,9 @@ impl Admission {
         asked.sort_by_key(|node| !control.contains(node));
         for node in asked.into_iter().filter(|node| *node != self.node) {
             let reply = ask_node(transport, node, FetchAuthorityRequest {}, ASK_WITHIN).await;
-            let Ok(FetchAuthorityReply::Held { key, certificate, .. }) = reply
+            let Ok(FetchAuthorityReply::Held {
+                key, certificate, ..
+            }) = reply
             else {
                 continue;
             };

@@ -9,6 +9,7 @@ use super::{Body, Coordinator, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
 use ringfort_ring::class::ClassName;
 use ringfort_ring::code::Code;
+use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
@@ -17,6 +18,7 @@ use ringfort_wire::compression::PackOptions;
 use ringfort_wire::task::boxed;
 use ringfort_wire::timeline::Timeline;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
@@ -310,7 +312,11 @@ impl BodyWriter {
         let memory = self.reserve(&demand).await?;
         let key = self.key.as_ref().map(BodyKey::data_key);
         let environment = self.coordinator.environment();
-        let chunk = ChunkBuilder::new(memory, key, demand.code, self.packing, environment);
+        // The checksums are never sent, so only a disk of this process can use them, and only for a whole replica.
+        let transport = &self.coordinator.inner.transport;
+        let has_disks = |it: Arc<Layout>| it.nodes.iter().any(|node| transport.is_local(node.id));
+        let keeps_sums = demand.code.is_none() && self.coordinator.layout().is_some_and(has_disks);
+        let chunk = ChunkBuilder::new(memory, key, keeps_sums, self.packing, environment);
         Ok(chunk)
     }
 

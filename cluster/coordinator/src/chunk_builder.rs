@@ -37,13 +37,12 @@ struct Packing {
     packer: Packer,
     key: DataKey,
     salt: Salt,
-    code: Option<Code>,
+    keeps_sums: bool,
 }
 
 impl Content {
-    /// Content for a chunk that will probably get the erasure `code`.
-    fn sealed(mut sealer: ChunkSealer, code: Option<Code>, first: &[&[u8]]) -> Self {
-        if code.is_none() {
+    fn sealed(mut sealer: ChunkSealer, keeps_sums: bool, first: &[&[u8]]) -> Self {
+        if keeps_sums {
             sealer.keep_sums();
         }
         first.iter().for_each(|bytes| sealer.push(bytes));
@@ -52,12 +51,12 @@ impl Content {
 }
 
 impl ChunkBuilder {
-    /// Starts an empty chunk that can hold as many bytes as `memory` reserves. It will probably get the erasure `code`. Only a
-    /// chunk with a key can be compressed.
+    /// Starts an empty chunk that can hold as many bytes as `memory` reserves. Only a chunk with a key can be compressed.
+    /// With `keeps_sums`, sealing also computes the checksums that a disk stores.
     pub(super) fn new(
         memory: Reservation,
         key: Option<&DataKey>,
-        code: Option<Code>,
+        keeps_sums: bool,
         options: Option<PackOptions>,
         environment: &Environment,
     ) -> Self {
@@ -66,14 +65,14 @@ impl ChunkBuilder {
             (None, _) => (Content::Plain(Vec::with_capacity(memory.bytes)), None),
             (Some(key), None) => {
                 let sealer = ChunkSealer::new(key, draw_salt(), memory.bytes);
-                (Content::sealed(sealer, code, &[]), None)
+                (Content::sealed(sealer, keeps_sums, &[]), None)
             }
             (Some(key), Some(options)) => {
                 let packing = Packing {
                     packer: Packer::new(options, memory.bytes),
                     key: key.clone(),
                     salt: draw_salt(),
-                    code,
+                    keeps_sums,
                 };
                 (Content::Plain(Vec::new()), Some(Box::new(packing)))
             }
@@ -112,7 +111,7 @@ impl ChunkBuilder {
             && let Err(plain) = packing.packer.end_block()
         {
             let sealer = ChunkSealer::new(&packing.key, packing.salt, self.memory.bytes);
-            self.content = Content::sealed(sealer, packing.code, &[plain]);
+            self.content = Content::sealed(sealer, packing.keeps_sums, &[plain]);
             self.packing = None;
         }
     }
@@ -137,7 +136,7 @@ impl ChunkBuilder {
             let packed = packing.packer.packed();
             let len = packed.iter().map(|it| it.len()).sum();
             let sealer = ChunkSealer::compressed(&packing.key, packing.salt, len, self.plain_len);
-            self.content = Content::sealed(sealer, packing.code, &packed);
+            self.content = Content::sealed(sealer, packing.keeps_sums, &packed);
         }
         match &self.content {
             Content::Plain(_) => u32::try_from(self.plain_len).unwrap_or(u32::MAX),

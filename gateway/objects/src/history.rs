@@ -31,7 +31,9 @@ mod view;
 pub use acl::ReplicaAcl;
 pub use compare::{KeyRange, Moment};
 pub use cursor::{CopyCursor, CopyTop, DoubtfulWrite};
-pub use foreign::{AppendError, BodyClaim, ForeignObject, ForeignPart, ForeignVersion, Insertion, Merge};
+pub use foreign::{
+    AppendError, BodyClaim, ForeignObject, ForeignPart, ForeignVersion, Insertion, Merge,
+};
 pub(crate) use handle::BUFFERED_BYTES_MAX;
 pub use handle::HistoryHandle;
 pub use list::{HistoryEntry, HistoryPage, KeyHistory};

@@ -3,10 +3,10 @@
 
 use super::EngineError;
 use super::compare::LeafMasks;
-use super::index::lists::{Leaf, ListKind};
-use super::index::rows::RowTable;
 use super::index::IndexError;
+use super::index::lists::{Leaf, ListKind};
 use super::index::redb_snapshot::RedbSnapshot;
+use super::index::rows::RowTable;
 use super::store::{Store, as_slice, changes_in, chunk_changes_in};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;

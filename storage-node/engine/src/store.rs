@@ -18,10 +18,10 @@ pub(crate) use facts::Facts;
 pub(crate) use ranges::{RowFilter, as_slice, changes_in, chunk_changes_in};
 
 use super::anchor::Anchor;
-use super::index::redb_index::RedbIndex;
 use super::index::chunks::ChunkEntry;
 use super::index::digest::Digests;
 use super::index::facts::{Stamp, TableCounts};
+use super::index::redb_index::RedbIndex;
 use super::index::rows::{RowEntry, RowTable, index_key};
 use super::index::table::Memtable;
 use super::segment::file::SegmentFile;

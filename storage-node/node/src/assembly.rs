@@ -87,7 +87,10 @@ impl OpenNode {
     ) -> Result<Self, OpenError> {
         create_folder(folder)?;
         let acceptor = ControlAcceptor::open(folder, config.id, Arc::clone(layouts))?;
-        let present = config.disks.iter().filter(|it| !config.awaited.contains(it));
+        let present = config
+            .disks
+            .iter()
+            .filter(|it| !config.awaited.contains(it));
         for disk in present.clone() {
             create_folder(disk)?;
         }

@@ -140,6 +140,27 @@ async fn a_silent_replica_does_not_hold_up_a_busy_coordinator() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_process_with_disks_computes_their_checksums() {
+    for local in [None, Some(node_id(0))] {
+        let rig = special(None, local);
+        let have_sums = Arc::<Mutex<Vec<bool>>>::default();
+        let noted = Arc::clone(&have_sums);
+        rig.cluster.script(move |_, request| {
+            if let Request::StoreSealedChunk(request) = request {
+                noted.lock().push(request.1.is_some());
+            }
+            None
+        });
+        let mut writer = rig
+            .coordinator
+            .body_writer(owner(), 0, Some(rig.bare_key()));
+        writer.push(Bytes::from_static(b"body")).await.unwrap();
+        writer.finish().await.unwrap().keep();
+        assert_eq!(have_sums.lock().first(), Some(&local.is_some()));
+    }
+}
+
 /// A cluster in which no two nodes answer at the same moment.
 struct Staggered(FakeCluster);
 

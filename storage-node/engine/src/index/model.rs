@@ -14,9 +14,9 @@ use super::facts::{CheckpointFacts, SegmentEntry, Stamp, TableCounts};
 use super::lists::{Leaf, ListKind, may_hold_garbage};
 use super::place::IndexPlace;
 use super::redb_index::RedbIndex;
+use super::redb_snapshot::RedbSnapshot;
 use super::rows::{RowEntry, RowTable};
 use super::table::Memtable;
-use super::redb_snapshot::RedbSnapshot;
 use super::{IndexBatch, IndexError, RowList};
 use crate::disk::Disk;
 use crate::disk::simulated::{Random, SimulatedDisk};
@@ -263,18 +263,17 @@ impl Run {
 
     fn read_held(&mut self, happened: &mut Happened) {
         let seed = self.seed;
-        self.held
-            .retain(|(snapshot, said)| match read(snapshot) {
-                Ok(found) => {
-                    assert_eq!(found, *said, "seed {seed}: a moment has changed");
-                    true
-                }
-                Err(IndexError::Transient(_)) => {
-                    happened.over += 1;
-                    false
-                }
-                Err(error) => panic!("seed {seed}: {error:?}"),
-            });
+        self.held.retain(|(snapshot, said)| match read(snapshot) {
+            Ok(found) => {
+                assert_eq!(found, *said, "seed {seed}: a moment has changed");
+                true
+            }
+            Err(IndexError::Transient(_)) => {
+                happened.over += 1;
+                false
+            }
+            Err(error) => panic!("seed {seed}: {error:?}"),
+        });
     }
 
     /// Performs one random action. Returns `false` if a failed sync has ended the run.

@@ -1,9 +1,9 @@
 //! Reads the last checkpoint from the index, and judges whether the disk can trust it.
 
+use crate::index::IndexError;
 use crate::index::digest::Digest;
 use crate::index::facts::{CheckpointFacts, FactEntry, SegmentEntry};
 use crate::index::redb_index::RedbIndex;
-use crate::index::IndexError;
 use crate::inventory::{Inventory, mismatch};
 use crate::segment::record_format::FactKey;
 use crate::store::State;

@@ -73,7 +73,9 @@ impl KeyTask {
             {
                 Err(error) if self.drop_false_claim(listed, &mut object, &error) => {}
                 // Files do not change by being read again.
-                Err(AppendError::Mismatch(why)) => return Err(WorkError::Rejected(why.to_string())),
+                Err(AppendError::Mismatch(why)) => {
+                    return Err(WorkError::Rejected(why.to_string()));
+                }
                 appended => return Ok(appended?),
             }
         }
