@@ -3,6 +3,7 @@
 //! Every request logs a dozen fields, and the library formats and styles each name and value even if there are no colours. Here
 //! they are copied. Colours, messages and errors are left to the library. It does not escape values written with `%`, so we do.
 
+use core::fmt::NumBuffer;
 use ringfort_s3::time::iso8601;
 use std::error::Error;
 use std::fmt::{self, Write as _};
@@ -75,14 +76,25 @@ impl Line<'_> {
 
 impl Visit for Line<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
-        let is_plain = |byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\';
-        if self.writer.has_ansi_escapes() || is_special(field) || !value.bytes().all(is_plain) {
+        // Without branches, the compiler checks many bytes at once.
+        let is_plain = value.bytes().fold(true, |all, byte| {
+            all & matches!(byte, b' '..=b'~') & (byte != b'"') & (byte != b'\\')
+        });
+        if self.writer.has_ansi_escapes() || is_special(field) || !is_plain {
             return self.delegate(field, |visitor| visitor.record_str(field, value));
         }
         self.push_name(field);
         self.push("\"");
         self.push(value);
         self.push("\"");
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        if self.writer.has_ansi_escapes() || is_special(field) {
+            return self.record_debug(field, &value);
+        }
+        self.push_name(field);
+        self.push(value.format_into(&mut NumBuffer::new()));
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn Error + 'static)) {

@@ -174,7 +174,7 @@ pub struct Catalog {
     registers: Registers,
     kms: Kms,
     audit_log: audit::AuditLog,
-    unsaved_sightings: Arc<ringfort_wire::locks::RwLock<sightings::Times>>,
+    unsaved_sightings: Arc<ringfort_wire::locks::RwLock<sightings::Unsaved>>,
     /// Whether a request has read a credential that is not sealed.
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,

@@ -31,7 +31,9 @@ pub enum Sighting<'a> {
 }
 
 /// The last time of each sighting, by its hash, in milliseconds since 1970.
-pub(crate) type Times = BTreeMap<[u8; 5], u64>;
+type Times = BTreeMap<[u8; 5], u64>;
+/// The same by the encoded sighting, so that a request need not hash it.
+pub(crate) type Unsaved = BTreeMap<Vec<u8>, u64>;
 
 /// What the processes have seen. The default knows nothing.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -44,14 +46,14 @@ pub struct Sightings {
 impl Sightings {
     /// When it was last seen, in milliseconds since 1970.
     pub fn last(&self, sighting: Sighting<'_>) -> Option<u64> {
-        self.times.get(&hash(sighting)).copied()
+        self.times.get(&hash(&encode(&sighting))).copied()
     }
 
     /// Returns whether `seen` has news that are worth a write.
-    fn merge(&mut self, seen: &Times) -> bool {
+    fn merge(&mut self, seen: &Unsaved) -> bool {
         let mut has_news = false;
-        for (hash, &at_ms) in seen {
-            let known_ms = self.times.entry(*hash).or_default();
+        for (sighting, &at_ms) in seen {
+            let known_ms = self.times.entry(hash(sighting)).or_default();
             has_news |= at_ms >= *known_ms + STEP_MS;
             *known_ms = at_ms.max(*known_ms);
         }
@@ -65,18 +67,18 @@ impl Sightings {
     }
 }
 
-fn hash(sighting: Sighting<'_>) -> [u8; 5] {
-    let hash = blake3::hash(&encode(&sighting));
+fn hash(encoded: &[u8]) -> [u8; 5] {
+    let hash = blake3::hash(encoded);
     std::array::from_fn(|at| hash.as_bytes()[at])
 }
 
 impl Catalog {
     /// Notes that something is seen now. It waits for no disk and no other process.
     pub fn note(&self, sighting: Sighting<'_>) {
-        let (hash, now_ms) = (hash(sighting), self.coordinator.environment().now_ms());
-        let noted_ms = self.unsaved_sightings.read().get(&hash).copied();
+        let (encoded, now_ms) = (encode(&sighting), self.coordinator.environment().now_ms());
+        let noted_ms = self.unsaved_sightings.read().get(&encoded).copied();
         if noted_ms.is_none_or(|at_ms| now_ms >= at_ms + STEP_MS) {
-            self.unsaved_sightings.write().insert(hash, now_ms);
+            self.unsaved_sightings.write().insert(encoded, now_ms);
         }
     }
 
@@ -118,7 +120,7 @@ impl Catalog {
             self.registers.update(REGISTER, merge).await?;
         }
         let mut unsaved = self.unsaved_sightings.write();
-        unsaved.retain(|hash, at_ms| seen.get(hash) != Some(at_ms));
+        unsaved.retain(|sighting, at_ms| seen.get(sighting) != Some(at_ms));
         Ok(())
     }
 
@@ -177,13 +179,24 @@ mod tests {
 
     #[test]
     fn a_full_register_claims_nothing_about_what_it_has_forgotten() {
-        let entry = |number: u64| (hash(Sighting::Key(&number.to_string())), STEP_MS + number);
+        let entry = |number: u64| {
+            (
+                encode(&Sighting::Key(&number.to_string())),
+                STEP_MS + number,
+            )
+        };
         let mut all = Sightings {
             since_ms: Some(0),
             times: Times::new(),
         };
         assert!(all.merge(&(0..11_510).map(entry).collect()));
-        assert!(all.times == (10..11_510).map(entry).collect::<Times>());
+        let kept = (10..11_510).map(entry);
+        assert!(
+            all.times
+                == kept
+                    .map(|(it, at_ms)| (hash(&it), at_ms))
+                    .collect::<Times>()
+        );
         assert_eq!(all.since_ms, Some(9 + 2 * STEP_MS));
 
         all.times.values_mut().for_each(|it| *it = (1 << 42) - 1);

@@ -1,8 +1,9 @@
 //! SHA-256 and its HMAC, for the hot path of every request and body.
 //!
-//! They come from aws-lc, whose code is twice as fast as `sha2` on processors without SHA instructions.
+//! They come from `ring`, whose code is twice as fast as `sha2` on processors without SHA instructions. aws-lc has the same inner
+//! loop, but spends a third of a signature on copying and wiping its contexts.
 
-use aws_lc_rs::{digest, hmac};
+use ring::{digest, hmac};
 
 /// An incremental hash.
 #[derive(Clone, derive_more::Debug)]
