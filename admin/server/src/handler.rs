@@ -107,8 +107,13 @@ fn describe_and_route(
 impl FromRequestParts<Self> for AdminState {
     type Rejection = Infallible;
 
-    async fn from_request_parts(_: &mut Parts, state: &Self) -> Result<Self, Infallible> {
-        Ok(state.clone())
+    /// If the request names the limit that it replaces, the handler's catalog overwrites no other.
+    async fn from_request_parts(parts: &mut Parts, state: &Self) -> Result<Self, Infallible> {
+        let seen = parts.headers.get("x-ringfort-replaces");
+        let seen = seen.map(|it| String::from_utf8_lossy(it.as_bytes()));
+        let mut state = state.clone();
+        state.catalog = state.catalog.replacing(seen.as_deref());
+        Ok(state)
     }
 }
 

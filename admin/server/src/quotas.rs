@@ -4,8 +4,7 @@ use crate::AdminState;
 use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::rate_limits::{self, in_words, replacing};
-use axum::http::HeaderMap;
+use crate::rate_limits::{self, in_words};
 use ringfort_admin_api::quota::{
     AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
@@ -23,21 +22,20 @@ const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn set_of_bucket(
-    (state, headers): (AdminState, HeaderMap),
+    state: AdminState,
     caller: Caller,
     PutBucketQuota { name, body }: PutBucketQuota,
 ) -> Result<QuotaInfo, ApiError> {
     let bucket = state.catalog.require_bucket(&name).await?;
     let quota = of_info(body);
-    let catalog = replacing(&state, &headers);
-    catalog.set_bucket_quota(&bucket, quota).await?;
+    state.catalog.set_bucket_quota(&bucket, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&bucket.owner, "SetBucketQuota", name.as_str(), &value);
     Ok(body)
 }
 
 pub(crate) async fn set_of_account(
-    (state, headers): (AdminState, HeaderMap),
+    state: AdminState,
     caller: Caller,
     PutAccountQuota { name, body }: PutAccountQuota,
 ) -> Result<QuotaInfo, ApiError> {
@@ -46,8 +44,7 @@ pub(crate) async fn set_of_account(
     if quota != Quota::default() {
         require_existing(&state.catalog, &name).await?;
     }
-    let catalog = replacing(&state, &headers);
-    catalog.set_account_quota(&name, quota).await?;
+    state.catalog.set_account_quota(&name, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&name, "SetAccountQuota", &name, &value);
     Ok(body)

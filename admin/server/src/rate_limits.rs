@@ -4,14 +4,13 @@ use crate::AdminState;
 use crate::accounts::require_existing;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use axum::http::HeaderMap;
 use ringfort_admin_api::rate_limit::{
     PutAccountRateLimit, PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo,
 };
-use ringfort_catalog::{Catalog, RateLimit};
+use ringfort_catalog::RateLimit;
 
 pub(crate) async fn set_of_account(
-    (state, headers): (AdminState, HeaderMap),
+    state: AdminState,
     caller: Caller,
     PutAccountRateLimit { name, body }: PutAccountRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
@@ -20,19 +19,18 @@ pub(crate) async fn set_of_account(
     if !limit.is_none() {
         require_existing(&state.catalog, &name).await?;
     }
-    let catalog = replacing(&state, &headers);
-    catalog.set_account_rate_limit(&name, limit).await?;
+    state.catalog.set_account_rate_limit(&name, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&name, "SetAccountLimit", &name, &value);
     Ok(body)
 }
 
 pub(crate) async fn set_of_bucket(
-    (state, headers): (AdminState, HeaderMap),
+    state: AdminState,
     caller: Caller,
     PutBucketRateLimit { name, body }: PutBucketRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
-    let catalog = replacing(&state, &headers);
+    let catalog = &state.catalog;
     let bucket = catalog.require_bucket(&name).await?;
     let limit = of_info(body);
     catalog.set_bucket_rate_limit(&bucket, limit).await?;
@@ -42,7 +40,7 @@ pub(crate) async fn set_of_bucket(
 }
 
 pub(crate) async fn set_of_key(
-    (state, headers): (AdminState, HeaderMap),
+    state: AdminState,
     caller: Caller,
     PutKeyRateLimit { id, body: request }: PutKeyRateLimit,
 ) -> Result<RateLimitInfo, ApiError> {
@@ -50,18 +48,10 @@ pub(crate) async fn set_of_key(
     if let Some(key) = state.catalog.stored_key(&id).await? {
         state.sites.admit_change(&key.owner, false).await?;
     }
-    let catalog = replacing(&state, &headers);
-    let account = catalog.set_key_rate_limit(&id, limit).await?;
+    let account = state.catalog.set_key_rate_limit(&id, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&account, "SetAccessKeyLimit", &id, &value);
     Ok(request)
-}
-
-/// The catalog for a change of a limit. If the request names the limit that it replaces, no other is overwritten.
-pub(crate) fn replacing(state: &AdminState, headers: &HeaderMap) -> Catalog {
-    let seen = headers.get("x-ringfort-replaces");
-    let seen = seen.map(|it| String::from_utf8_lossy(it.as_bytes()));
-    state.catalog.clone().replacing(seen.as_deref())
 }
 
 /// A quota or a rate limit, formatted for the audit log.

@@ -48,7 +48,6 @@ mod quota;
 mod rate_limit;
 mod record;
 mod registers;
-mod replacing;
 mod replication;
 mod role;
 mod saved;
@@ -125,9 +124,9 @@ pub use model::snapshots::{
 pub use poll::CachedPoll;
 pub use record::{Record, Stored, StoredValue};
 pub use registers::{Register, Registers, Update};
-pub use replacing::CHANGED_MEANWHILE;
 pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
+pub use settings::CHANGED_MEANWHILE;
 pub use sightings::{Sighting, Sightings};
 pub use single_flight::SingleFlight;
 pub use site_key::{SITE_KEY_ID, site_key_secret};

@@ -3,7 +3,6 @@
 //! Changing a bucket's quota raises the generation, so every later write is checked against it. Gateways look up an account's
 //! quota every few seconds.
 
-use super::Catalog;
 use super::bucket_register::raising;
 use super::error::CatalogError;
 use super::key_rules::check_owner;
@@ -11,11 +10,12 @@ use super::model::bucket::Bucket;
 use super::model::limits::{Quota, RateLimit};
 use super::record::{BucketRecord, Record, RecordError, read_extension};
 use super::registers::{Update, unless_lost};
+use super::{CHANGED_MEANWHILE, Catalog};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 const QUOTA: Extension<Quota> = Extension::new(ExtensionTag::QUOTA);
 /// The quota that the bucket's own account has set. Any other is an operator's.
@@ -57,12 +57,6 @@ impl AccountRecord {
     }
 }
 
-impl Quota {
-    const fn pair(self) -> [Option<u64>; 2] {
-        [self.objects, self.bytes]
-    }
-}
-
 impl BucketRecord {
     /// The quota.
     ///
@@ -85,10 +79,10 @@ impl Catalog {
         bucket: &Bucket,
         quota: Quota,
     ) -> Result<(), CatalogError> {
-        self.check_replaced_limit(bucket.quota.pair(), quota.pair())?;
+        self.check_replaced_limit(Some(bucket.quota), quota)?;
         let encoded = (!quota.is_none()).then(|| encode(&quota));
         let settings = [(ExtensionTag::QUOTA, encoded), (OWN_QUOTA_TAG, None)];
-        self.set_settings(&self.as_checked(bucket), &settings).await
+        self.set_settings(bucket, &settings).await
     }
 
     /// Replaces a bucket's quota on behalf of its account, which cannot change one that an operator has set.
@@ -162,7 +156,7 @@ impl Catalog {
     pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
         let set = |it: &mut AccountRecord| {
             let stored = std::mem::replace(&mut it.quota, quota);
-            self.check_replaced_limit(stored.pair(), quota.pair())
+            self.check_replaced_limit(Some(stored), quota)
         };
         self.change_account(account, &set).await
     }
@@ -191,12 +185,9 @@ impl Catalog {
         limit.check()?;
         let wanted = (!limit.is_none()).then_some(&limit);
         let set = |it: &mut AccountRecord| {
-            // A limit that cannot be decoded can still be replaced, but not conditionally.
-            if self.replaced.is_some() {
-                self.check_replaced_limit(it.clone().limits()?.2.pair(), limit.pair())?;
-            }
+            let stored = it.rate_limit().ok();
             it.extensions.set(ACCOUNT_LIMIT, wanted);
-            Ok(())
+            self.check_replaced_limit(stored, limit)
         };
         self.change_account(account, &set).await?;
         self.forget_keys().await
@@ -210,6 +201,20 @@ impl Catalog {
     pub async fn account_limits(&self) -> Result<Vec<(String, Quota, RateLimit)>, CatalogError> {
         let records: Vec<AccountRecord> = self.registers.all_records(PREFIX).await?;
         records.into_iter().map(AccountRecord::limits).collect()
+    }
+
+    /// See [`Catalog::replacing`]. `stored` is `None` if it cannot be decoded. A write that changes nothing passes, so that a client
+    /// can repeat one that has failed half-way.
+    pub(super) fn check_replaced_limit<T: Copy + PartialEq + DeserializeOwned>(
+        &self,
+        stored: Option<T>,
+        wanted: T,
+    ) -> Result<(), CatalogError> {
+        let is_seen = |json| serde_json::from_str::<T>(json).is_ok_and(|it| Some(it) == stored);
+        match stored == Some(wanted) || self.replaced.as_deref().is_none_or(is_seen) {
+            true => Ok(()),
+            false => Err(CatalogError::InvalidState(CHANGED_MEANWHILE)),
+        }
     }
 
     /// A lost record sets no limits. Otherwise it would stop every key and bucket of the account.

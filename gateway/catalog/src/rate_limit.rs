@@ -47,10 +47,6 @@ impl RateLimit {
         Ok(())
     }
 
-    pub(super) const fn pair(self) -> [Option<u64>; 2] {
-        [self.requests, self.bytes]
-    }
-
     fn read(extensions: &Extensions) -> Result<Self, RecordError> {
         Ok(read_extension(extensions, RATE_LIMIT, "its rate limit")?.unwrap_or_default())
     }
@@ -93,9 +89,9 @@ impl Catalog {
         limit: RateLimit,
     ) -> Result<(), CatalogError> {
         limit.check()?;
-        self.check_replaced_limit(bucket.rate_limit.pair(), limit.pair())?;
+        self.check_replaced_limit(Some(bucket.rate_limit), limit)?;
         let encoded = (!limit.is_none()).then(|| encode(&limit));
-        self.set_setting(&self.as_checked(bucket), ExtensionTag::RATE_LIMIT, encoded)
+        self.set_setting(bucket, ExtensionTag::RATE_LIMIT, encoded)
             .await
     }
 
@@ -124,11 +120,7 @@ impl Catalog {
         let register = register_name(id)?;
         let set = |found: Option<KeyRecord>| -> Result<_, CatalogError> {
             let mut record = found.ok_or(CatalogError::NoSuchKey)?;
-            let stored = record.rate_limit().map_err(|source| CatalogError::Record {
-                register: register.clone(),
-                source,
-            })?;
-            self.check_replaced_limit(stored.pair(), limit.pair())?;
+            self.check_replaced_limit(record.rate_limit().ok(), limit)?;
             limit.write(&mut record.extensions);
             record.set_limit_holder(None);
             let owner = record.owner.clone();

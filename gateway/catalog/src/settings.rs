@@ -51,6 +51,9 @@ impl BucketRecord {
     }
 }
 
+/// Why a write was refused that depends on what its client has seen.
+pub const CHANGED_MEANWHILE: &str = "Someone else has changed this meanwhile. Look at it again.";
+
 impl Catalog {
     /// The cluster's feature level; `None` until the cluster has formed.
     pub fn level(&self) -> Option<Level> {
@@ -192,6 +195,10 @@ impl Catalog {
                 _ => return Err(CatalogError::NoSuchBucket),
             };
             record.check_fence(bucket)?;
+            // The caller has compared the replaced value with `bucket`, which must therefore still be current.
+            if self.replaced.is_some() && record.generation != bucket.reference.generation {
+                return Err(CatalogError::InvalidState(CHANGED_MEANWHILE));
+            }
             let Some(next) = change(record)? else {
                 return Ok(());
             };

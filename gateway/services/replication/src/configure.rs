@@ -11,7 +11,6 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_remote::RemoteError;
 use ringfort_s3::lifecycle::{Filter, FilterPlace};
-use ringfort_s3::names::BucketName;
 use ringfort_s3::replication::{
     ARN_PREFIX, OBJECT_LOCK_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
@@ -451,10 +450,6 @@ pub(crate) fn with_rule(
     destination: &ReplicationDestination,
     request: &AddReplication,
 ) -> Result<Replication, ReplicationError> {
-    if BucketName::parse(&destination.bucket).is_err() {
-        let why = "the destination needs a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens";
-        return Err(ReplicationError::Invalid(why.to_owned()));
-    }
     let mut rules = match bucket.settings.replication.as_deref() {
         Some(rules) => rules.clone(),
         None => Replication {
