@@ -95,7 +95,7 @@ impl Keyring {
         let added = new.iter().filter(|it| held.binary_search(it).is_err());
         if added.count() > ENTRIES_MAX.saturating_sub(held.len()) {
             let why = format!("the built-in key store holds at most {ENTRIES_MAX} generations");
-            return Err(NodeError::new(NodeErrorCode::Malformed, why));
+            return Err(NodeError::malformed(why));
         }
         self.entries.lock().extend(new);
         let synced = self.sync().await;

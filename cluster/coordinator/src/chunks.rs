@@ -183,9 +183,7 @@ impl Coordinator {
                 turn = budget.excluding(flow.storing.enter(chunk.len)) => turn,
             };
 
-            let view = self.view().ok_or_else(|| {
-                WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-            })?;
+            let view = self.view().ok_or_else(WriteError::not_formed)?;
             let place = view.place_new_chunk(chunk.id).ok_or_else(|| {
                 WriteError::NotEnoughReplicas("the chunk's pool takes no more writes".to_owned())
             })?;

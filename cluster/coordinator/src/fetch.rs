@@ -224,9 +224,7 @@ impl Coordinator {
         loop {
             let room = flow.fetching.enter(range.end - range.start);
             let turn = budget.excluding(room).await;
-            let view = self.view().ok_or_else(|| {
-                ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-            })?;
+            let view = self.view().ok_or_else(ReadError::not_formed)?;
             let place = view.place_chunk(chunk.id).ok_or_else(|| {
                 ReadError::Corrupt(format!("chunk {}: its pool is gone", chunk.id))
             })?;

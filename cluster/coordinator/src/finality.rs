@@ -48,9 +48,7 @@ impl Coordinator {
     /// If any of the bucket's replicas does not answer, or the bucket has changed. Try again.
     #[boxed]
     pub async fn settle_earlier_writes(&self, bucket: BucketRef) -> Result<(), ReadError> {
-        let view = self.view().ok_or_else(|| {
-            ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-        })?;
+        let view = self.view().ok_or_else(ReadError::not_formed)?;
         // The order matters: first look up the replicas, then send them the bucket's new generation (the version of its
         // settings).
         //

@@ -128,9 +128,7 @@ impl Coordinator {
             let place = self
                 .view()
                 .and_then(|view| view.place_row(bucket, &row))
-                .ok_or_else(|| {
-                    ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-                })?;
+                .ok_or_else(ReadError::not_formed)?;
             let recipients = place.recipients();
             let mut answers = self.fan_out(Lane::Metadata, &recipients, |to| {
                 let request = ReadPartsRequest {

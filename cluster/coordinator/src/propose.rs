@@ -286,9 +286,7 @@ impl<'a, S: RegisterState> Proposal<'a, S> {
         let place = coordinator
             .view()
             .and_then(|view| view.place_row(bucket, row))
-            .ok_or_else(|| {
-                WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-            })?;
+            .ok_or_else(WriteError::not_formed)?;
 
         Ok(Self {
             coordinator,

@@ -36,9 +36,7 @@ impl Coordinator {
     /// If some partition lacks such a majority, or if the bucket has changed.
     #[boxed]
     pub async fn check_writable(&self, bucket: BucketRef) -> Result<(), WriteError> {
-        let view = self.view().ok_or_else(|| {
-            WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-        })?;
+        let view = self.view().ok_or_else(WriteError::not_formed)?;
         let places = places_of(bucket, &view);
         let partitions: BTreeSet<_> = places.iter().map(|(_, it)| it.partition).collect();
         let deadline = Instant::now() + self.inner.options.operation_timeout;
@@ -81,9 +79,7 @@ impl Coordinator {
     ) -> Result<(), WriteError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
-            let view = self.view().ok_or_else(|| {
-                WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-            })?;
+            let view = self.view().ok_or_else(WriteError::not_formed)?;
             let places = places_of(bucket, &view);
             let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
             for ((node, _), claims) in claims_by_disk(&places) {

@@ -267,9 +267,7 @@ impl Coordinator {
             let place = self
                 .view()
                 .and_then(|view| view.place_row(bucket, row))
-                .ok_or_else(|| {
-                    ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-                })?;
+                .ok_or_else(ReadError::not_formed)?;
             let round = self
                 .read_round(bucket, row, &place, body_from, is_retry)
                 .await;

@@ -337,9 +337,7 @@ impl Coordinator {
         row: &RowKey,
     ) -> Result<Option<Generation>, ReadError> {
         let survey = self.survey(bucket, row).await;
-        let (_, survey) = survey.ok_or_else(|| {
-            ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-        })?;
+        let (_, survey) = survey.ok_or_else(ReadError::not_formed)?;
         Ok(survey.newer_generation)
     }
 

@@ -227,9 +227,7 @@ impl Coordinator {
     ) -> Result<Vec<FoundVersion>, ReadError> {
         let row = RowKey::object(bucket.id, key.clone());
         let place = self.view().and_then(|view| view.place_row(bucket, &row));
-        let place = place.ok_or_else(|| {
-            ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-        })?;
+        let place = place.ok_or_else(ReadError::not_formed)?;
         let of_key = BucketRef {
             shard_count: 1,
             partition: Some(place.partition),

@@ -162,9 +162,7 @@ impl Coordinator {
     ) -> Result<ChunkOwner, WriteError> {
         let row = RowKey::object(bucket.id, key.clone());
         let place = self.view().and_then(|view| view.place_row(bucket, &row));
-        let place = place.ok_or_else(|| {
-            WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-        })?;
+        let place = place.ok_or_else(WriteError::not_formed)?;
         Ok(ChunkOwner {
             bucket: bucket.id,
             partition: place.partition,

@@ -20,6 +20,11 @@ impl NodeError {
             message: message.into(),
         }
     }
+
+    /// The error for a message that breaks the protocol.
+    pub fn malformed(message: impl Into<String>) -> Self {
+        Self::new(NodeErrorCode::Malformed, message)
+    }
 }
 
 /// Kinds of error. Discriminants are on the wire.

@@ -89,12 +89,8 @@ pub fn judge(
             ),
         ));
     }
-    let lane = Lane::of_number(hello.lane).ok_or_else(|| {
-        NodeError::new(
-            NodeErrorCode::Malformed,
-            format!("unknown lane {}", hello.lane),
-        )
-    })?;
+    let lane = Lane::of_number(hello.lane)
+        .ok_or_else(|| NodeError::malformed(format!("unknown lane {}", hello.lane)))?;
     if let Some(name) = certified {
         if hello.cluster != Some(cluster) || name.cluster != cluster {
             let theirs = hello

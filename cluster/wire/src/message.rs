@@ -382,8 +382,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, NodeError> {
-    postcard::from_bytes(bytes)
-        .map_err(|error| NodeError::new(NodeErrorCode::Malformed, format!("{error:?}")))
+    postcard::from_bytes(bytes).map_err(|error| NodeError::malformed(format!("{error:?}")))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! How a request reaches a node: over a socket, or, within one process, by a function call.
 
-use crate::error::{CallError, NodeError, NodeErrorCode};
+use crate::error::{CallError, NodeError};
 use crate::identity::Name;
 use crate::message::{Call, Request, Response};
 use crate::release::Release;
@@ -189,7 +189,6 @@ pub async fn ask_node<C: Call>(
 /// The call's own; an answer of another kind is `Malformed`.
 pub fn typed<C: Call>(outcome: Outcome) -> Result<(C::Reply, Payload), CallError> {
     let (response, payload) = outcome?;
-    let reply = C::reply(response)
-        .ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "an unexpected answer"))?;
+    let reply = C::reply(response).ok_or_else(|| NodeError::malformed("an unexpected answer"))?;
     Ok((reply, payload))
 }

@@ -8,6 +8,7 @@ use super::error::CatalogError;
 use super::identities::{Identity, bindings};
 use super::model::bucket::{Bucket, BucketPolicy, PolicySource, Sharing};
 use super::record::{BucketRecord, RecordError, read_extension};
+use crate::error::corrupt;
 use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
 use ringfort_types::extensions::Extension;
@@ -141,10 +142,9 @@ impl Catalog {
         user: &Identity,
     ) -> Result<(), CatalogError> {
         self.change_rules(bucket, &|record| {
-            let policy = record.policy().map_err(|source| CatalogError::Record {
-                register: register_name(&bucket.name),
-                source,
-            })?;
+            let policy = record
+                .policy()
+                .map_err(|source| corrupt(register_name(&bucket.name), source))?;
             Ok(policy.and_then(|mut policy| {
                 policy.rules.bind(bindings::with_user(&policy.rules, user)?);
                 Some(raising(record).with_policy(Some(&policy)))

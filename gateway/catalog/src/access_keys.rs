@@ -7,6 +7,7 @@ use super::model::key::{AccessKey, KeyTerms, NewKey};
 use super::model::limits::{RateLimit, SharedLimit};
 use super::record::KeyRecord;
 use super::registers::{ATTEMPTS_MAX, Register, Update};
+use crate::error::corrupt;
 use ringfort_kms::KmsError;
 use ringfort_wire::task::boxed;
 
@@ -244,17 +245,15 @@ fn is_same_key(known: &KeyRecord, asked: &KeyRecord) -> bool {
 }
 
 fn terms_of(record: &KeyRecord) -> Result<KeyTerms, CatalogError> {
-    record.terms().map_err(|source| CatalogError::Record {
-        register: format!("{PREFIX}{}", record.id),
-        source,
-    })
+    record
+        .terms()
+        .map_err(|source| corrupt(format!("{PREFIX}{}", record.id), source))
 }
 
 pub(super) fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
-    let rate_limit = record.rate_limit().map_err(|source| CatalogError::Record {
-        register: format!("{PREFIX}{}", record.id),
-        source,
-    })?;
+    let rate_limit = record
+        .rate_limit()
+        .map_err(|source| corrupt(format!("{PREFIX}{}", record.id), source))?;
     Ok(AccessKey {
         rate_limit,
         account_limit: RateLimit::default(),

@@ -8,6 +8,7 @@ use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, Register, Registers};
 use super::state::Lookup;
+use crate::error::corrupt;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
@@ -333,10 +334,7 @@ fn existing<'a>(
 }
 
 pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Bucket, CatalogError> {
-    let corrupt = |source| CatalogError::Record {
-        register: bucket_register::register_name(name),
-        source,
-    };
+    let corrupt = |source| corrupt(bucket_register::register_name(name), source);
     let snapshots = record.snapshots().map_err(corrupt)?;
     let latest_snapshot = snapshots.generations().next_back();
     Ok(Bucket {

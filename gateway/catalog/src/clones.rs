@@ -3,6 +3,7 @@
 //! The bucket's record says what it is a clone of, and how that ended. The job has a register only while the bucket is closed.
 
 use crate::bucket_register::{raising, register_name};
+use crate::error::corrupt;
 use crate::model::bucket::BucketImport;
 use crate::record::{BucketRecord, Record, read_extension};
 use crate::registers::{Register, Update};
@@ -361,8 +362,6 @@ fn stored_clone(
     name: &BucketName,
     record: &BucketRecord,
 ) -> Result<Option<CloneRecord>, CatalogError> {
-    read_extension(&record.extensions, CLONE, "its clone").map_err(|source| CatalogError::Record {
-        register: register_name(name),
-        source,
-    })
+    read_extension(&record.extensions, CLONE, "its clone")
+        .map_err(|source| corrupt(register_name(name), source))
 }

@@ -5,6 +5,7 @@ use super::bucket_register::{deleting, raising, register_name};
 use super::model::bucket::BucketImport;
 use super::record::{BucketRecord, RecordError, read_extension};
 use super::{Bucket, CHANGED_MEANWHILE, Catalog, CatalogError, CreateOutcome, Sharing};
+use crate::error::corrupt;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
@@ -191,12 +192,8 @@ impl Catalog {
         let Some(record) = found.filter(|it| it.id == bucket.reference.id) else {
             return Ok(None);
         };
-        read_extension(&record.extensions, ORIGIN, "its origin").map_err(|source| {
-            CatalogError::Record {
-                register: register_name(&bucket.name),
-                source,
-            }
-        })
+        read_extension(&record.extensions, ORIGIN, "its origin")
+            .map_err(|source| corrupt(register_name(&bucket.name), source))
     }
 
     /// Records where a bucket is imported from.

@@ -9,6 +9,7 @@ use super::error::CatalogError;
 use super::record::{self, KeyRecord, Record, SecretRecord, read_extension};
 use super::registers::{ATTEMPTS_MAX, READS_AT_ONCE, unless_lost};
 use super::token_key::is_token_key;
+use crate::error::corrupt;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_jobs::report;
@@ -270,10 +271,7 @@ fn sealed_secret(
     extensions: &Extensions,
 ) -> Result<Option<SealedSecret>, CatalogError> {
     let sealed = read_extension(extensions, SEALED, "the sealed secret");
-    sealed.map_err(|source| CatalogError::Record {
-        register: register.to_owned(),
-        source,
-    })
+    sealed.map_err(|source| corrupt(register, source))
 }
 
 #[cfg(test)]

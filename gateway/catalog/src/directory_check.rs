@@ -93,7 +93,7 @@ impl Catalog {
             return Ok(None);
         };
         let own = read_extension(&check.extensions, OWN_CHECK, "its pauses");
-        let own = own.map_err(|it| crate::mirror::corrupt(&name, it))?;
+        let own = own.map_err(|it| crate::error::corrupt(&name, it))?;
         check.value.own = own.unwrap_or_default();
         Ok(Some(check.value))
     }
@@ -122,7 +122,7 @@ impl Catalog {
         differing: &[&str],
     ) -> Result<(), CatalogError> {
         let decoded = record::decode::<Stored<DirectoryCheck>>(&sent.bytes);
-        let mut check = decoded.map_err(|it| crate::mirror::corrupt(PREFIX, it))?;
+        let mut check = decoded.map_err(|it| crate::error::corrupt(PREFIX, it))?;
         check.value.origin = self.origin()?;
         let last = self.directory_check(&sent.account).await?;
         for register in differing {

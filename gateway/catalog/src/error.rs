@@ -55,6 +55,12 @@ pub enum CatalogError {
     Invalid(String),
 }
 
+/// The error for a register whose contents cannot be decoded.
+pub(crate) fn corrupt(register: impl Into<String>, source: RecordError) -> CatalogError {
+    let register = register.into();
+    CatalogError::Record { register, source }
+}
+
 impl CatalogError {
     /// Whether no replica can read the register. Waiting does not help, and the damage log names it.
     pub fn is_lost(&self) -> bool {

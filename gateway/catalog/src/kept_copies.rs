@@ -5,7 +5,8 @@
 //! always holds the id, and **a search that reads the old name before the new one cannot miss the bucket**.
 
 use crate::bucket_register::{raising, reference};
-use crate::mirror::{LINEAGE, closing_policy, corrupt};
+use crate::error::corrupt;
+use crate::mirror::{LINEAGE, closing_policy};
 use crate::record::{self, BucketPhase, BucketRecord, RecordError, read_extension};
 use crate::registers::Register;
 use crate::state::Lookup;

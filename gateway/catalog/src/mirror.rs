@@ -5,6 +5,7 @@
 
 use crate::bucket_register::{bucket_name, raising};
 use crate::buckets::to_bucket;
+use crate::error::corrupt;
 use crate::identities::Entity;
 use crate::identities::bindings::BINDINGS;
 use crate::paired_bucket::INCARNATION;
@@ -190,13 +191,6 @@ fn copy_access(from: &Extensions, to: &mut Extensions) -> Result<(), RecordError
     let bindings = read_extension(from, BINDINGS, "its principals")?;
     to.set(BINDINGS, bindings.as_ref());
     Ok(())
-}
-
-pub(super) fn corrupt(register: &str, source: RecordError) -> CatalogError {
-    CatalogError::Record {
-        register: register.to_owned(),
-        source,
-    }
 }
 
 impl Catalog {

@@ -5,6 +5,7 @@ use super::model::bucket::Bucket;
 use super::record::{BucketRecord, RecordError, read_extension};
 use super::registers::ATTEMPTS_MAX;
 use super::{Catalog, CatalogError};
+use crate::error::corrupt;
 use parking_lot::Mutex;
 use ringfort_ring::level::Level;
 use ringfort_s3::encryption::BucketEncryption;
@@ -109,10 +110,7 @@ impl Catalog {
         let result = Mutex::new(BucketEncryption::default());
         self.change_rules(bucket, &|record| {
             let before = read_extension(&record.extensions, ENCRYPTION, "its encryption");
-            let before = before.map_err(|source| CatalogError::Record {
-                register: register_name(&bucket.name),
-                source,
-            })?;
+            let before = before.map_err(|source| corrupt(register_name(&bucket.name), source))?;
             let after = rule.applied_to(before.clone().unwrap_or_default());
             let mut next = raising(record);
             next.extensions.set(ENCRYPTION, Some(&after));
@@ -156,10 +154,9 @@ impl Catalog {
             if record.is_closed() {
                 return Err(CatalogError::InvalidState(bucket.why_closed()));
             }
-            let before = record.lifecycle().map_err(|source| CatalogError::Record {
-                register: register_name(&bucket.name),
-                source,
-            })?;
+            let before = record
+                .lifecycle()
+                .map_err(|source| corrupt(register_name(&bucket.name), source))?;
             let rules = before
                 .clone()
                 .unwrap_or_default()

@@ -4,6 +4,7 @@
 //! all of their requests under that id. The copies outlive the holder, so rotating it changes nothing.
 
 use crate::access_keys::register_name;
+use crate::error::corrupt;
 use crate::model::limits::SharedLimit;
 use crate::record::{KeyRecord, read_extension};
 use crate::registers::{ATTEMPTS_MAX, Update};
@@ -55,10 +56,7 @@ impl Identity {
     /// If it cannot be decoded.
     pub fn shared_limit(&self) -> Result<Option<SharedLimit>, CatalogError> {
         let read = read_extension(&self.extensions, ROLE_LIMIT, "its rate limit");
-        read.map_err(|source| CatalogError::Record {
-            register: format!("the role {}", self.name),
-            source,
-        })
+        read.map_err(|source| corrupt(format!("the role {}", self.name), source))
     }
 
     pub(crate) fn set_shared_limit(&mut self, shared: Option<&SharedLimit>) {

@@ -6,6 +6,7 @@ use super::bucket_register::raising;
 use super::error::CatalogError;
 use super::model::bucket::{Bucket, Sharing};
 use super::record::{BucketRecord, RecordError};
+use crate::error::corrupt;
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_types::access_list::{AccessList, access_list, set_access_list};
 use ringfort_types::form::ExtensionTag;
@@ -120,9 +121,8 @@ impl Catalog {
         change: impl Fn(Sharing) -> Result<Sharing, CatalogError> + Sync,
     ) -> Result<(), CatalogError> {
         self.change_rules(bucket, &|record| {
-            let sharing = record.sharing().map_err(|source| CatalogError::Record {
-                register: super::bucket_register::register_name(&bucket.name),
-                source,
+            let sharing = record.sharing().map_err(|source| {
+                corrupt(super::bucket_register::register_name(&bucket.name), source)
             })?;
             let next = change(sharing.clone())?;
             Ok((next != sharing).then(|| raising(record).with_sharing(&next)))

@@ -1,6 +1,7 @@
 //! A bucket's snapshots, in its record. Taking or deleting one raises the generation, and a snapshot is the generation that it began.
 
 use crate::bucket_register::{raising, register_name};
+use crate::error::corrupt;
 use crate::model::snapshots::{
     RecoveryHold, Snapshot, SnapshotError, SnapshotNotes, Snapshots, check_snapshot_name,
 };
@@ -232,10 +233,9 @@ impl Catalog {
     ) -> Result<T, SnapshotError> {
         let result = Mutex::new(Err(CatalogError::Busy.into()));
         self.change_rules(bucket, &|record| {
-            let before = record.snapshots().map_err(|source| CatalogError::Record {
-                register: register_name(&bucket.name),
-                source,
-            })?;
+            let before = record
+                .snapshots()
+                .map_err(|source| corrupt(register_name(&bucket.name), source))?;
             let (next, mut snapshots) = (begin(record), before.clone());
             *result.lock() = change(&next, &mut snapshots);
             Ok((snapshots != before).then(|| next.with_snapshots(&snapshots)))

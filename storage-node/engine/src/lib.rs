@@ -233,10 +233,10 @@ impl Engine {
 
         match (self.inner.store.gate.check(), split(mutation)) {
             (Err(error), _) => drop(sender.send(Err(error))),
-            (Ok(()), None) => drop(sender.send(Err(EngineError::Io {
-                what: "submit a mutation".to_owned(),
-                message: "it is longer than 4 GiB".to_owned(),
-            }))),
+            (Ok(()), None) => drop(sender.send(Err(EngineError::io(
+                "submit a mutation",
+                "it is longer than 4 GiB",
+            )))),
             (Ok(()), Some((entry, first, second))) => push(QueuedRecord {
                 entry,
                 sums: sums.unwrap_or_else(|| FrameSums::of(&[&first, &second])),

@@ -199,15 +199,9 @@ impl Engine {
 }
 
 fn refused(message: String) -> EngineError {
-    EngineError::Io {
-        what: "use the disk".to_owned(),
-        message,
-    }
+    EngineError::io("use the disk", message)
 }
 
 fn interrupted(error: JoinError) -> EngineError {
-    EngineError::Io {
-        what: "run on an IO thread".to_owned(),
-        message: error.to_string(),
-    }
+    EngineError::io("run on an IO thread", error.to_string())
 }

@@ -29,10 +29,10 @@ fn is_creation_file(name: &str) -> bool {
 }
 
 fn in_use(name: &str) -> EngineError {
-    EngineError::Io {
-        what: "create a new disk".to_owned(),
-        message: format!("its folder holds {name}: name an empty folder, or move that away"),
-    }
+    EngineError::io(
+        "create a new disk",
+        format!("its folder holds {name}: name an empty folder, or move that away"),
+    )
 }
 
 impl Engine {
@@ -165,19 +165,17 @@ impl Engine {
         };
 
         if rebuild.is_none() && options.index_folder.is_none() && Self::is_index_moved(&*disk)? {
-            return Err(EngineError::Io {
-                what: "open it".to_owned(),
-                message: "its index has moved: it needs its --index-dir".to_owned(),
-            });
+            return Err(EngineError::io(
+                "open it",
+                "its index has moved: it needs its --index-dir",
+            ));
         }
 
         match recovery::open(&disk, watchdog, options, rebuild) {
-            Err(EngineError::Full) => Err(EngineError::Io {
-                what: "open it".to_owned(),
-                message:
-                    "the disk is full, or its --index-dir if it has one; nothing is lost: free some space and start the node again"
-                        .to_owned(),
-            }),
+            Err(EngineError::Full) => Err(EngineError::io(
+                "open it",
+                "the disk is full, or its --index-dir if it has one; nothing is lost: free some space and start the node again",
+            )),
             opened => Self::start(opened?),
         }
     }

@@ -76,10 +76,7 @@ pub(crate) struct RecoveredEngine {
 
 pub(crate) fn io_failure(what: &str) -> impl Fn(io::Error) -> EngineError {
     let what = what.to_owned();
-    move |error| EngineError::Io {
-        what: what.clone(),
-        message: error.to_string(),
-    }
+    move |error| EngineError::io(what.clone(), error.to_string())
 }
 
 /// Like [`io_failure`], but tells a lack of space apart.

@@ -416,6 +416,14 @@ pub enum EngineError {
 }
 
 impl EngineError {
+    /// The error for a failure to do `what`, such as "open the index".
+    pub(crate) fn io(what: impl Into<String>, message: impl Into<String>) -> Self {
+        Self::Io {
+            what: what.into(),
+            message: message.into(),
+        }
+    }
+
     /// Whether the disk is closed for writes. That was logged when it closed, so callers need not log every attempt.
     pub const fn is_writes_closed(&self) -> bool {
         matches!(self, Self::WritesClosed { .. })

@@ -455,6 +455,16 @@ impl DiskReplica {
         self.guard_in(&self.inner.members.memberships(), to, partition, bucket)
     }
 
+    /// Waits while a new epoch of the partition is being written to this disk.
+    fn wait_while_closed(
+        &self,
+        partition: PartitionId,
+    ) -> impl Future<Output = Result<(), NodeError>> {
+        self.inner
+            .members
+            .wait_while_closed(self.engine(), partition)
+    }
+
     /// As [`DiskReplica::guard`], with memberships that the caller has locked.
     fn guard_in(
         &self,

@@ -62,9 +62,7 @@ impl Coordinator {
                 true => None,
                 false => Some(budget.excluding(self.inner.listing.enter(1)).await),
             };
-            let view = self.view().ok_or_else(|| {
-                ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-            })?;
+            let view = self.view().ok_or_else(ReadError::not_formed)?;
             if size.scan == Scan::Brief {
                 list.examine_limit |= BRIEF_LISTING;
             }

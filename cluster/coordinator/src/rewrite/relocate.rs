@@ -45,9 +45,7 @@ impl Coordinator {
         if head.tiered().is_some() {
             return Ok(None);
         }
-        let layout = self.layout().ok_or_else(|| {
-            ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-        })?;
+        let layout = self.layout().ok_or_else(ReadError::not_formed)?;
         let class = labels::storage_class(&head.extensions).and_then(ClassName::parse);
         let new_id = |len| {
             self.chunk_id(

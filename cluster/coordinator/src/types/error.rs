@@ -33,6 +33,12 @@ pub enum WriteError {
     Corrupt(String),
 }
 
+impl WriteError {
+    pub(crate) fn not_formed() -> Self {
+        Self::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+    }
+}
+
 /// What ended a write after some replicas may have accepted it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Interruption {
@@ -62,6 +68,12 @@ pub enum ReadError {
     /// The tier (external store) that holds the body cannot be reached.
     #[error("{0}")]
     TierUnavailable(String),
+}
+
+impl ReadError {
+    pub(crate) fn not_formed() -> Self {
+        Self::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+    }
 }
 
 impl From<WriteError> for Interruption {

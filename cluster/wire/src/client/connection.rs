@@ -306,7 +306,7 @@ impl Shared {
         }
         if header.kind != kind {
             let what = format!("asked for kind {kind}, answered with kind {}", header.kind);
-            return Err(NodeError::new(NodeErrorCode::Malformed, what).into());
+            return Err(NodeError::malformed(what).into());
         }
         Ok(Answer {
             kind,
@@ -511,7 +511,7 @@ pub(crate) fn unreachable(error: LinkError) -> CallError {
 
 #[allow(clippy::needless_pass_by_value, reason = "shaped for `map_err`")]
 pub(crate) fn too_long(error: FrameError) -> CallError {
-    NodeError::new(NodeErrorCode::Malformed, error.to_string()).into()
+    NodeError::malformed(error.to_string()).into()
 }
 
 /// The node that the handshake authenticated.

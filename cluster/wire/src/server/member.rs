@@ -272,7 +272,7 @@ impl Connection {
                 frame
             }
             Err(error) => {
-                let error = NodeError::new(NodeErrorCode::Malformed, error.to_string());
+                let error = NodeError::malformed(error.to_string());
                 error_frame(label, &error)
             }
         }

@@ -9,6 +9,7 @@ use super::imported::IdentityRights;
 use super::record::{Identity, IdentityKind};
 use super::role::SessionSeed;
 use super::rules::{LINKS_MAX, NewIdentity, SELF_SERVICE_TAG, check_name, name_bytes_max};
+use crate::error::corrupt;
 use crate::model::person::{GroupLink, Person, Provider, TokenFacts};
 use crate::record::read_extension;
 use crate::{Catalog, CatalogError, DirectoryCheck};
@@ -108,10 +109,8 @@ impl Identity {
         key: Extension<T>,
         what: &str,
     ) -> Result<Option<T>, CatalogError> {
-        read_extension(&self.extensions, key, what).map_err(|source| CatalogError::Record {
-            register: format!("the identity {}", self.name),
-            source,
-        })
+        read_extension(&self.extensions, key, what)
+            .map_err(|source| corrupt(format!("the identity {}", self.name), source))
     }
 }
 

@@ -4,6 +4,7 @@ use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::rules::{BOUNDARY_POLICY, IMPORT_PATH_PREFIX, check_policy_name};
 use super::{initiator, managed};
+use crate::error::corrupt;
 use crate::model::key::{IdentityRef, NamedPolicy, Principal};
 use crate::model::person::{Confirmation, Person};
 use crate::record::RecordError;
@@ -366,10 +367,8 @@ impl Catalog {
             });
         }
         // It was validated when it was set, so a failure here means that a newer release set it.
-        let rules = Policy::parse_of_identity(document).map_err(|why| CatalogError::Record {
-            register: name.clone(),
-            source: RecordError::Malformed(why.to_string()),
-        })?;
+        let rules = Policy::parse_of_identity(document)
+            .map_err(|why| corrupt(name.clone(), RecordError::Malformed(why.to_string())))?;
         let rules = Arc::new(rules);
         self.documents
             .insert(document.to_owned(), Arc::clone(&rules));

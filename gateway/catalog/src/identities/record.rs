@@ -1,6 +1,7 @@
 //! The stored form of users, groups and managed policies, and of the access key fields that are stored as extensions.
 
 use crate::CatalogError;
+use crate::error::corrupt;
 use crate::model::key::{IdentityRef, KeyNotes, KeyTerms, iam_arn};
 use crate::record::{KeyRecord, Record, RecordError, read_extension, records};
 use ringfort_types::extensions::Extension;
@@ -170,10 +171,7 @@ impl ManagedPolicy {
     /// If it cannot be decoded.
     pub fn source(&self) -> Result<Option<String>, CatalogError> {
         let read = read_extension(&self.extensions, POLICY_SOURCE, "its source");
-        let stored = read.map_err(|source| CatalogError::Record {
-            register: format!("the policy {}", self.name),
-            source,
-        })?;
+        let stored = read.map_err(|source| corrupt(format!("the policy {}", self.name), source))?;
         let default = self.version(self.default);
         let default = default.map(|it| (it.number, it.created_ms));
         Ok(stored.and_then(|(number, created_ms, text)| {

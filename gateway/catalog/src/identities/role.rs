@@ -5,6 +5,7 @@ use super::change::POLICY_NAME_BYTES_MAX;
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
 use super::rules::{NewIdentity, check_description, check_document, check_inline, check_name};
+use crate::error::corrupt;
 use crate::key_rules::{check_owner, draw_id};
 use crate::model::key::{IdentityRef, Principal, ROOT_ACCOUNT};
 use crate::record::RecordError;
@@ -117,10 +118,10 @@ impl Identity {
     }
 
     fn malformed(&self, what: &str) -> CatalogError {
-        CatalogError::Record {
-            register: format!("the role {}", self.name),
-            source: RecordError::Malformed(what.to_owned()),
-        }
+        corrupt(
+            format!("the role {}", self.name),
+            RecordError::Malformed(what.to_owned()),
+        )
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{ATTEMPTS_MAX, Registers};
 use crate::error::CatalogError;
+use crate::error::corrupt;
 use crate::record::{self, Record, Stored, StoredValue};
 use bytes::Bytes;
 use ringfort_jobs::Interrupted;
@@ -95,10 +96,7 @@ impl Registers {
 }
 
 pub(crate) fn decode<T: Record>(name: &str, body: &[u8]) -> Result<T, CatalogError> {
-    record::decode(body).map_err(|source| CatalogError::Record {
-        register: name.to_owned(),
-        source,
-    })
+    record::decode(body).map_err(|source| corrupt(name, source))
 }
 
 impl<T: Record> Register<T> {

@@ -6,7 +6,7 @@
 use super::connection::{self, Client, LINGER_MAX};
 use crate::metrics;
 use crate::state::Gateway;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::origin::Peer;
 use ringfort_tls::slots::Slot;
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
@@ -83,10 +83,8 @@ impl AcceptedConnection {
 }
 
 fn needs_tls(gateway: &Gateway) -> String {
-    let error = S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        "This port speaks TLS. Use an endpoint that begins with https://",
-    );
+    let error =
+        S3Error::invalid_request("This port speaks TLS. Use an endpoint that begins with https://");
     let random = gateway.coordinator().environment().random_id();
     error.to_xml("/", &hex::encode_upper(&random[..8]), gateway.host_id())
 }

@@ -94,8 +94,7 @@ pub fn parse(parts: &Parts) -> Result<AuthRequest, S3Error> {
         (Some(_), Some(_)) => Err(only_one_mechanism()),
         (Some(value), None) => parse_header(value, parts, Service::S3, || {
             payload_header(parts)?.ok_or_else(|| {
-                S3Error::with_message(
-                    ErrorCode::InvalidRequest,
+                S3Error::invalid_request(
                     "Missing required header for this request: x-amz-content-sha256",
                 )
             })
@@ -172,10 +171,7 @@ fn parse_header(
     let credential = Credential::parse_for(service, fields.credential).map_err(malformed_header)?;
     let signed_headers = signed_headers(fields.signed_headers).map_err(malformed_header)?;
     let time = RequestTime::from_headers(&parts.headers).ok_or_else(|| {
-        S3Error::with_message(
-            ErrorCode::AccessDenied,
-            "AWS authentication requires a valid Date or x-amz-date header",
-        )
+        S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header")
     })?;
     if time.day() != credential.day {
         return Err(malformed_header(&format!(
@@ -360,8 +356,7 @@ pub(super) fn invalid_authorization(message: &'static str) -> S3Error {
 }
 
 pub(super) fn use_version_4() -> S3Error {
-    S3Error::with_message(
-        ErrorCode::InvalidRequest,
+    S3Error::invalid_request(
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. \
          (Gateways take Signature Version 2 if they are started with --allow-signature-v2.)",
     )

@@ -510,11 +510,10 @@ fn check_all_signed(
 
     unsigned.sort_unstable();
     unsigned.dedup();
-    Err(S3Error::with_message(
-        ErrorCode::AccessDenied,
-        "There were headers present in the request which were not signed",
+    Err(
+        S3Error::access_denied("There were headers present in the request which were not signed")
+            .with_extra("HeadersNotSigned", unsigned.join(", ")),
     )
-    .with_extra("HeadersNotSigned", unsigned.join(", ")))
 }
 
 /// Checks that the request may have an `aws-chunked` body. Only uploads of objects and parts may have one, so the method must be
@@ -532,15 +531,11 @@ fn check_streaming(kind: PayloadKind, method: &Method, has_no_seed: bool) -> Res
 }
 
 fn streaming_not_allowed() -> S3Error {
-    S3Error::with_message(
-        ErrorCode::InvalidRequest,
+    S3Error::invalid_request(
         "A streaming payload is allowed only for uploads of objects and parts.",
     )
 }
 
 fn no_seed_signature() -> S3Error {
-    S3Error::with_message(
-        ErrorCode::InvalidRequest,
-        "A signed streaming payload requires an Authorization header.",
-    )
+    S3Error::invalid_request("A signed streaming payload requires an Authorization header.")
 }

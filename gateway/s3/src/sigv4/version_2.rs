@@ -107,8 +107,7 @@ impl Version2Auth {
         let text = |name: &str| query.get_text(name).filter(|text| !text.is_empty());
         let fields = text("AWSAccessKeyId").zip(text("Signature"));
         let ((access_key_id, signature), expires) = fields.zip(text("Expires")).ok_or_else(|| {
-            S3Error::with_message(
-                ErrorCode::AccessDenied,
+            S3Error::access_denied(
                 "Query-string authentication requires the Signature, Expires and AWSAccessKeyId parameters",
             )
         })?;
@@ -280,12 +279,9 @@ fn check_sub_resources(parts: &Parts) -> Result<(), S3Error> {
     let mut known = SERVED.iter().chain(NOT_SERVED);
     match known.find(|name| !SIGNED.contains(name) && query.get(name).is_some()) {
         None => Ok(()),
-        Some(name) => Err(S3Error::with_message(
-            ErrorCode::AccessDenied,
-            format!(
-                "Signature Version 2 does not cover the parameter {name}. Please use AWS4-HMAC-SHA256."
-            ),
-        )),
+        Some(name) => Err(S3Error::access_denied(format!(
+            "Signature Version 2 does not cover the parameter {name}. Please use AWS4-HMAC-SHA256."
+        ))),
     }
 }
 
@@ -308,10 +304,7 @@ fn check_time(headers: &HeaderMap, now_s: i64) -> Result<i64, S3Error> {
     let value = headers.get("x-amz-date").or_else(|| headers.get(DATE));
     let time = value.and_then(|value| RequestTime::parse_date(value.to_str().ok()?));
     let time = time.ok_or_else(|| {
-        S3Error::with_message(
-            ErrorCode::AccessDenied,
-            "AWS authentication requires a valid Date or x-amz-date header",
-        )
+        S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header")
     })?;
     if time.unix_s().abs_diff(now_s) <= MAX_SKEW_S.unsigned_abs() {
         return Ok(time.unix_s());

@@ -259,10 +259,7 @@ impl From<IndexError> for Stop {
     fn from(error: IndexError) -> Self {
         match error {
             IndexError::Doubt(why) => Self::Doubt(why),
-            error => Self::Failed(EngineError::Io {
-                what: "open the index".to_owned(),
-                message: format!("{error:?}"),
-            }),
+            error => Self::Failed(EngineError::io("open the index", format!("{error:?}"))),
         }
     }
 }

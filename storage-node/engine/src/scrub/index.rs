@@ -353,10 +353,7 @@ impl Engine {
                 Err(error) => return Ok(Some(in_words(error))),
             }
         }
-        Err(EngineError::Io {
-            what: "read the index back".to_owned(),
-            message: passing,
-        })
+        Err(EngineError::io("read the index back", passing))
     }
 
     async fn walk_index_once(

@@ -33,10 +33,7 @@ fn io_error(what: &str, location: &Location, error: &std::io::Error) -> EngineEr
     if proves_damage(error) {
         return corrupt(what, location);
     }
-    EngineError::Io {
-        what: format!("read {what}"),
-        message: error.to_string(),
-    }
+    EngineError::io(format!("read {what}"), error.to_string())
 }
 
 fn to_usize(len: u32) -> usize {

@@ -289,10 +289,10 @@ impl Writer {
                 Err(error) => item.finish(Err(error)),
                 Ok(false) => item.finish(Ok(())),
                 Ok(true) => match self.prepare(item, at, synced) {
-                    Err(item) => item.finish(Err(EngineError::Io {
-                        what: "encode a record".to_owned(),
-                        message: "a length does not fit the format".to_owned(),
-                    })),
+                    Err(item) => item.finish(Err(EngineError::io(
+                        "encode a record",
+                        "a length does not fit the format",
+                    ))),
                     Ok(prepared) => {
                         at += prepared.location.record_len();
                         commit.push(prepared);

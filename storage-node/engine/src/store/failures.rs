@@ -22,10 +22,7 @@ impl Store {
                 why
             }
             IndexError::Transient(message) => {
-                return EngineError::Io {
-                    what: "use the index".to_owned(),
-                    message,
-                };
+                return EngineError::io("use the index", message);
             }
             IndexError::Doubt(why) => why,
         };
@@ -84,10 +81,7 @@ impl Store {
             self.counters.is_out_of_space.store(true, Ordering::Relaxed);
             EngineError::Full
         } else if is_transient(error) {
-            EngineError::Io {
-                what: what.to_owned(),
-                message: error.to_string(),
-            }
+            EngineError::io(what, error.to_string())
         } else {
             self.gate.close(&format!("cannot {what}: {error}"))
         }

@@ -24,10 +24,7 @@ impl DiskReplica {
         mut caching: CachePolicy,
     ) -> Result<StoreChunkReply, NodeError> {
         let StoreSealedChunkRequest(request, sealed_sums) = request.into();
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), request.partition)
-            .await?;
+        self.wait_while_closed(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(StoreChunkReply::Refused(refusal));
@@ -133,10 +130,7 @@ impl DiskReplica {
         request: &FetchChunkRequest,
         read: impl FnOnce(Range<u32>) -> F,
     ) -> Result<(FetchChunkReply, Option<T>), NodeError> {
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), request.partition)
-            .await?;
+        self.wait_while_closed(request.partition).await?;
         if request.to.joined != ringfort_ring::restore::ANY_EPOCH {
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
@@ -148,12 +142,7 @@ impl DiskReplica {
             .from
             .checked_add(request.len)
             .filter(|end| *end <= ChunkRef::MAX_BYTES)
-            .ok_or_else(|| {
-                NodeError::new(
-                    NodeErrorCode::Malformed,
-                    "the range exceeds the maximum chunk size",
-                )
-            })?;
+            .ok_or_else(|| NodeError::malformed("the range exceeds the maximum chunk size"))?;
 
         if request.from == 0 {
             self.inner.cache_budget.lock().note_read(request.id);

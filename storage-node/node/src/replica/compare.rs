@@ -9,7 +9,7 @@ use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::Leaves;
 use ringfort_ring::restore::ANY_EPOCH;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{
     ChangeCountsReply, DigestsReply, DigestsRequest, LeafSet, PartitionDigest, ScanChunksReply,
     ScanChunksRequest, ScanRowsReply, ScanRowsRequest,
@@ -41,10 +41,7 @@ impl DiskReplica {
     /// epoch.
     pub(crate) fn digests(&self, request: &DigestsRequest) -> Result<DigestsReply, NodeError> {
         if request.replicas.len() > DigestsRequest::MAX {
-            return Err(NodeError::new(
-                NodeErrorCode::Malformed,
-                "too many partitions in one request",
-            ));
+            return Err(NodeError::malformed("too many partitions in one request"));
         }
         let digest = |partition: PartitionId| {
             let digest = self.inner.engine.digest(partition);

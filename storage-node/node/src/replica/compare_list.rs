@@ -5,7 +5,7 @@ use super::DiskReplica;
 use super::list::{BYTES_MAX, ENTRIES_MAX, ListingItem, PageLimits, Walk, sources, walking};
 use ringfort_engine::EngineError;
 use ringfort_ring::id::Shard;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{
     After, BRIEF_DEAD_ROWS, CompareListReply, CompareListRequest, ListEntry, ListWhat, Shown,
 };
@@ -44,8 +44,7 @@ pub(crate) async fn compare_list(
     request: CompareListRequest,
 ) -> Result<CompareListReply, NodeError> {
     if request.shown.len() != request.list.shards.len() {
-        return Err(NodeError::new(
-            NodeErrorCode::Malformed,
+        return Err(NodeError::malformed(
             "the request needs one digest per shard",
         ));
     }

@@ -189,8 +189,7 @@ impl DiskReplica {
     ) -> Result<PrepareReply, NodeError> {
         let PrepareBoundRequest { prepare, bound } = request;
         if prepare.claim.born.is_some() {
-            return Err(NodeError::new(
-                NodeErrorCode::Malformed,
+            return Err(NodeError::malformed(
                 "only an identity write may carry a birth bound",
             ));
         }
@@ -299,10 +298,7 @@ impl DiskReplica {
 
 fn check_count(rows: usize) -> Result<(), NodeError> {
     if rows > TOMBSTONES_MAX {
-        return Err(NodeError::new(
-            NodeErrorCode::Malformed,
-            "too many rows in one request",
-        ));
+        return Err(NodeError::malformed("too many rows in one request"));
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use ringfort_ring::recover::is_recovered;
 use ringfort_ring::restore::ANY_EPOCH;
 use ringfort_types::id::{BucketId, ChunkId, Payload, RowKey};
 use ringfort_types::lost::is_lost;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{
     FetchRowsReply, FetchRowsRequest, FetchedRow, LocateReply, LocateRequest, SyncFactsReply,
     SyncFactsRequest,
@@ -104,10 +104,7 @@ impl DiskReplica {
         request: &SyncFactsRequest,
     ) -> Result<SyncFactsReply, NodeError> {
         if request.replicas.len() > SyncFactsRequest::MAX {
-            return Err(NodeError::new(
-                NodeErrorCode::Malformed,
-                "too many partitions in one request",
-            ));
+            return Err(NodeError::malformed("too many partitions in one request"));
         }
 
         let engine = &self.inner.engine;
@@ -148,10 +145,7 @@ impl DiskReplica {
         request: FetchRowsRequest,
     ) -> Result<(FetchRowsReply, Payload), NodeError> {
         if request.rows.len() > FetchRowsRequest::MAX {
-            return Err(NodeError::new(
-                NodeErrorCode::Malformed,
-                "too many rows in one request",
-            ));
+            return Err(NodeError::malformed("too many rows in one request"));
         }
 
         let engine = &self.inner.engine;

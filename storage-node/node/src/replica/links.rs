@@ -7,7 +7,7 @@ use ringfort_types::fragment::{FragmentSeal, Geometry, StripeKey};
 use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_types::manifest::ChunkRef;
 use ringfort_types::sealed::ChunkSeal;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{LinkChunkReply, LinkChunkRequest, LinkObstacle};
 
 impl DiskReplica {
@@ -20,10 +20,7 @@ impl DiskReplica {
         let to = request.to;
         let partition = request.partition;
         let id = request.id;
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), partition)
-            .await?;
+        self.wait_while_closed(partition).await?;
         let guard = self.guard(to, partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(LinkChunkReply::Refused(refusal));
@@ -34,7 +31,7 @@ impl DiskReplica {
             .filter(|_| self.partition_of_chunk(id) == Some(partition))
             .ok_or_else(|| {
                 let why = "a link needs a new id of its source's kind and partition";
-                NodeError::new(NodeErrorCode::Malformed, why)
+                NodeError::malformed(why)
             })?;
 
         let engine = self.engine();

@@ -59,10 +59,7 @@ pub(super) async fn sources(
     request: &ListRequest,
 ) -> Result<Result<Vec<Source>, (Shard, Refusal)>, NodeError> {
     if request.delimiter.as_deref() == Some("") {
-        return Err(NodeError::new(
-            NodeErrorCode::Malformed,
-            "the delimiter is empty",
-        ));
+        return Err(NodeError::malformed("the delimiter is empty"));
     }
 
     let mut sources = Vec::new();
@@ -80,10 +77,7 @@ pub(super) async fn sources(
         disk.adopt_generation(request.bucket, request.generation)
             .await?;
         for claim in &claims {
-            disk.inner
-                .members
-                .wait_while_closed(disk.engine(), claim.partition)
-                .await?;
+            disk.wait_while_closed(claim.partition).await?;
             if let Err(refusal) = disk.admit_shard(request.bucket, request.generation, claim)? {
                 return Ok(Err((claim.shard, refusal)));
             }
@@ -179,10 +173,7 @@ impl DiskReplica {
     ) -> Result<Option<Refusal>, NodeError> {
         self.adopt_generation(request.bucket, request.generation)
             .await?;
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), claim.partition)
-            .await?;
+        self.wait_while_closed(claim.partition).await?;
         let admitted = self.admit_shard(request.bucket, request.generation, claim)?;
         Ok(admitted.err())
     }

@@ -2,7 +2,7 @@
 
 use super::{DiskReplica, node_error};
 use ringfort_ring::register::acceptor::{self, Slot};
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
 
 /// The maximum number of rows in one reply.
@@ -17,10 +17,7 @@ impl DiskReplica {
     ) -> Result<ReadPartsReply, NodeError> {
         let bucket = request.after.bucket;
         self.adopt_generation(bucket, request.generation).await?;
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), request.partition)
-            .await?;
+        self.wait_while_closed(request.partition).await?;
         let guard = self.guard(request.to, request.partition, bucket)?;
         if let Err(refusal) =
             acceptor::admit(&Slot::default(), &guard, request.epoch, request.generation)
@@ -28,9 +25,10 @@ impl DiskReplica {
             return Ok(ReadPartsReply::Refused(refusal));
         }
 
-        let part = request.after.part.ok_or_else(|| {
-            NodeError::new(NodeErrorCode::Malformed, "the request names no upload")
-        })?;
+        let part = request
+            .after
+            .part
+            .ok_or_else(|| NodeError::malformed("the request names no upload"))?;
         let limit = usize::try_from(request.limit)
             .unwrap_or(ROWS_MAX)
             .clamp(1, ROWS_MAX);

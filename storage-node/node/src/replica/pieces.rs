@@ -8,7 +8,7 @@ use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::locks::MutexGuard;
 use ringfort_wire::message::{FindPiecesReply, FindPiecesRequest};
 use tokio::time::Instant;
@@ -27,10 +27,7 @@ impl DiskReplica {
             return Ok(FindPiecesReply::Ended);
         }
 
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), request.partition)
-            .await?;
+        self.wait_while_closed(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(FindPiecesReply::Refused(refusal));
@@ -159,7 +156,7 @@ impl DiskReplica {
             && index != slot.index
         {
             let why = format!("fragment {index} does not belong in slot {}", slot.index);
-            return Err(NodeError::new(NodeErrorCode::Malformed, why));
+            return Err(NodeError::malformed(why));
         }
         Ok(())
     }

@@ -38,10 +38,7 @@ impl DiskReplica {
         let mut may_hold = true;
         let mut place = None;
         loop {
-            self.inner
-                .members
-                .wait_while_closed(self.engine(), request.partition)
-                .await?;
+            self.wait_while_closed(request.partition).await?;
             let found = self.find_row(key).await?;
             // A disk that has stopped accepting writes must not promise either. A promise reports the key's latest value, and
             // this disk cannot know that: a write whose fsync failed may reappear after a restart.
@@ -182,10 +179,7 @@ impl DiskReplica {
 
         let not_before_ms = not_before_ms(key, state);
         let mut fate = loop {
-            self.inner
-                .members
-                .wait_while_closed(self.engine(), *partition)
-                .await?;
+            self.wait_while_closed(*partition).await?;
             let found = self.find_row(key).await?;
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
                 AdmissionOutcome::Answered(reply) => return Ok(reply),
@@ -340,10 +334,7 @@ impl DiskReplica {
         self.adopt_generation(key.bucket, request.generation)
             .await?;
         // The loop below retries if compaction moves the body between the lookup and the read.
-        self.inner
-            .members
-            .wait_while_closed(self.engine(), request.partition)
-            .await?;
+        self.wait_while_closed(request.partition).await?;
 
         // The search for an intact copy of a damaged value also asks disks that do not vote. No quorum counts that answer.
         let is_vote = request.to.joined != ANY_EPOCH;

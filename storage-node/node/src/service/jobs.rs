@@ -63,10 +63,7 @@ pub(super) fn record(
         ));
     };
     if !postcard::to_vec(&(&report, &health)).is_ok_and(|bytes| bytes.len() <= REPORT_MAX_BYTES) {
-        return Err(NodeError::new(
-            NodeErrorCode::Malformed,
-            "the report is too large",
-        ));
+        return Err(NodeError::malformed("the report is too large"));
     }
     let mut reports = node.gateway_reports().lock();
     reports.retain(|_, (at, ..)| at.elapsed() < FORGOTTEN_AFTER);

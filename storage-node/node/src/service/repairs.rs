@@ -4,7 +4,7 @@ use super::Answer;
 use crate::node::Node;
 use crate::replica::DiskReplica;
 use ringfort_ring::id::DiskId;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{
     DigestsReply, DigestsRequest, FetchRowsRequest, LeafSet, NoteChunksReply, NoteChunksRequest,
     PrepareBoundRequest, PrepareReply, RaiseFloorReply, RaiseFloorRequest, Response,
@@ -85,8 +85,7 @@ pub(super) async fn prepare_bound(
 }
 
 fn disk_named(node: &Node, disk: Option<DiskId>) -> Result<&DiskReplica, NodeError> {
-    let disk =
-        disk.ok_or_else(|| NodeError::new(NodeErrorCode::Malformed, "the request is empty"))?;
+    let disk = disk.ok_or_else(|| NodeError::malformed("the request is empty"))?;
     node.disk(disk)
 }
 
@@ -94,11 +93,6 @@ fn disk_named(node: &Node, disk: Option<DiskId>) -> Result<&DiskReplica, NodeErr
 fn disk_of<'a>(node: &'a Node, wanted: &[LeafSet]) -> Result<&'a DiskReplica, NodeError> {
     let disk = wanted.first().map(|set| set.to.disk);
     disk.filter(|disk| wanted.iter().all(|set| set.to.disk == *disk))
-        .ok_or_else(|| {
-            NodeError::new(
-                NodeErrorCode::Malformed,
-                "a scan must name replicas of exactly one disk",
-            )
-        })
+        .ok_or_else(|| NodeError::malformed("a scan must name replicas of exactly one disk"))
         .and_then(|disk| node.disk(disk))
 }

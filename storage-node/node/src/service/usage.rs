@@ -4,15 +4,12 @@ use crate::node::Node;
 use crate::replica::DiskReplica;
 use ringfort_types::catalog::first_generation;
 use ringfort_types::id::BucketId;
-use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::error::NodeError;
 use ringfort_wire::message::{DiskUsage, UsageReply, UsageRequest};
 
 pub(super) fn usage(node: &Node, request: &UsageRequest) -> Result<UsageReply, NodeError> {
     if request.buckets.len() > UsageRequest::MAX {
-        return Err(NodeError::new(
-            NodeErrorCode::Malformed,
-            "too many buckets in one request",
-        ));
+        return Err(NodeError::malformed("too many buckets in one request"));
     }
 
     let mut disks = Vec::new();
