@@ -228,3 +228,10 @@ def test_a_copy_names_its_filters_and_has_one_source_for_each_key(tmp_path):
             refused = store.run("replication", "create", "two", "--to", "dr/copy", *(("--prefix", prefix) if prefix else ()))
             assert refused.returncode != 0 and "the bucket one is replicated there already" in refused.stderr + refused.stdout
         store.ringfort("replication", "create", "two", "--to", "dr/copy", "--prefix", "c/")
+
+        s3 = store.s3()
+        own, taken = (s3.get_bucket_replication(Bucket=it)["ReplicationConfiguration"] for it in ("two", "one"))
+        with pytest.raises(s3.exceptions.ClientError, match="the bucket one is replicated there already"):
+            s3.put_bucket_replication(Bucket="two", ReplicationConfiguration=taken)
+        s3.put_bucket_replication(Bucket="two", ReplicationConfiguration=own)
+        assert [it["evidence"]["is_shared"] for it in store.ringfort("replication", "list")["links"]] == [False, False]

@@ -86,6 +86,7 @@ fn claim(status: &ClusterStatus, link: &LinkInfo) -> Claim {
     let is_recent = evidence.age_ms.is_some_and(|it| it <= evidence.grace_ms());
     let why = match (evidence.checked_ms.filter(|_| is_recent), &evidence.error) {
         _ if link.state == LinkState::Copying => "A full copy is under way.".to_owned(),
+        _ if evidence.is_shared => format!("{}.", link.sentence()),
         (_, Some(error)) => format!("The last check of the destination failed: {error}."),
         (None, None) => "The destination has not been checked lately.".to_owned(),
         (Some(at_ms), None) => {

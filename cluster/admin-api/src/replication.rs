@@ -267,7 +267,11 @@ impl LinkInfo {
         } else if self.state == LinkState::Following && evidence.error.is_some() {
             parts.push("NOT CONFIRMED".to_owned());
         }
+        if evidence.is_shared {
+            parts.push("SHARED: another bucket's objects of the same name replace these".to_owned());
+        }
         let is_in_doubt = self.needs_repair()
+            || evidence.is_shared
             || evidence.error.is_some()
             || evidence.gap_ms.is_some()
             || !evidence.faults.is_empty();

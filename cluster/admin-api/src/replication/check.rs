@@ -117,6 +117,8 @@ pub struct CopyEvidence {
     pub gap_ms: Option<u64>,
     /// Whether a rule asks for the deletion of versions, and the remote no longer allows it.
     pub withholds_deletes: bool,
+    /// Whether another bucket sends some of the same keys there.
+    pub is_shared: bool,
     /// For how long no gateway has worked on a copy that is under way.
     pub idle_ms: u64,
 }

@@ -64,13 +64,13 @@ impl Replicator {
             link.test(&rules).await?;
         }
         for destination in rules.changed_destinations(&before) {
-            self.note_writer(bucket, destination, true).await?;
+            self.admit_sender(bucket, destination, &rules).await?;
         }
         self.store_rules(bucket, Some(rules)).await
     }
 
     /// Adds a rule, or replaces the one with the same destination and filter. Creates the destination, and enables versioning on
-    /// both sides. Refuses keys that another bucket sends there. A link that exists already gets a full copy: its destination may be new.
+    /// both sides. A link that exists already gets a full copy: its destination may be new.
     #[boxed]
     pub async fn add_rule(
         &self,
@@ -85,24 +85,10 @@ impl Replicator {
                 bucket: bucket.name.as_str().to_owned(),
             });
         let rules = with_rule(&bucket, &destination, request)?;
-        let (mut links, prefix) = (self.links().await?, request.prefix.as_str());
-        links.retain(|it| it.destination() == destination.to_string());
-        for other in links {
-            let source = self.bucket(&other.bucket).await?;
-            let theirs = source.settings.replication.clone().unwrap_or_default();
-            let mut taken = theirs.rules_to(&destination).map(ReplicationRule::prefix);
-            let overlaps = taken.any(|it| it.starts_with(prefix) || prefix.starts_with(it));
-            if source.name != bucket.name && overlaps {
-                return Err(ReplicationError::Invalid(format!(
-                    "the bucket {} is replicated there already, and objects of the same name would replace each other: choose another destination, or prefixes that do not overlap",
-                    other.bucket
-                )));
-            }
-        }
         let link = self.prepare_destination(&bucket, &destination).await?;
         link.test(&rules).await?;
+        self.admit_sender(&bucket, &destination, &rules).await?;
         self.catalog.keep_versions(&bucket).await?;
-        self.note_writer(&bucket, &destination, true).await?;
         self.store_rules(&bucket, Some(rules)).await?;
         self.start_over(&bucket, &destination).await
     }
@@ -120,7 +106,7 @@ impl Replicator {
         let before = bucket.settings.replication.clone().unwrap_or_default();
         for destination in rules.changed_destinations(&before) {
             self.prepare_destination(bucket, destination).await?;
-            self.note_writer(bucket, destination, true).await?;
+            self.admit_sender(bucket, destination, &rules).await?;
         }
         self.test_and_store_rules(bucket, rules, false).await
     }

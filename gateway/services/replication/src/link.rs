@@ -6,6 +6,7 @@ pub(crate) mod mode;
 mod open;
 pub(crate) mod reason;
 pub(crate) mod remotes;
+mod senders;
 mod writers;
 
 pub(crate) use open::Link;

@@ -5,7 +5,7 @@ use crate::send::run::PAUSED;
 use crate::send::transfer_queue::Tickets;
 use crate::state::check_record::CheckRecord;
 use crate::state::record::{
-    LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position,
+    LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position,
 };
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
@@ -49,20 +49,38 @@ impl Replicator {
     /// All links, by bucket.
     #[boxed]
     pub async fn links(&self) -> Result<Vec<LinkInfo>, ReplicationError> {
-        let names = self.catalog.replication_records(LINKS).await?;
-        let names = names.iter().filter_map(|it| LinkName::parse(it));
+        let names = self.link_names().await?.into_iter();
         let surveys = names.map(|name| async move { self.survey(&name).await }.boxed());
         let surveys: Vec<_> = surveys.collect();
         let found = stream::iter(surveys).buffered(READS_AT_ONCE).boxed();
         let found: Vec<Option<SurveyedLink>> = found.try_collect().await?;
-        Ok(found.into_iter().flatten().map(|it| it.info).collect())
+        self.with_rivals(found.into_iter().flatten().collect()).await
     }
 
     /// The links of one bucket.
     #[boxed]
     pub async fn links_of(&self, bucket: &str) -> Result<Vec<LinkInfo>, ReplicationError> {
-        let links = self.survey_bucket(bucket).await?;
-        Ok(links.into_iter().map(|it| it.info).collect())
+        self.with_rivals(self.survey_bucket(bucket).await?).await
+    }
+
+    /// Notes which of the links share their keys at the destination with another bucket.
+    #[boxed]
+    async fn with_rivals(&self, links: Vec<SurveyedLink>) -> Result<Vec<LinkInfo>, ReplicationError> {
+        let (mut names, mut judged) = (self.link_names().await?, Vec::new());
+        // Sorted, so that no link has to look at all others.
+        names.sort_by(|one, other| one.destination.bucket.cmp(&other.destination.bucket));
+        for link in links {
+            let (mut info, to) = (link.info, &link.name.destination);
+            let near = &names[names.partition_point(|it| it.destination.bucket < to.bucket)..];
+            let near = &near[..near.partition_point(|it| it.destination.bucket == to.bucket)];
+            let rules = link.bucket.settings.replication.clone().unwrap_or_default();
+            let prefixes = Vec::from_iter(rules.rules_to(to).map(ReplicationRule::prefix));
+            let rival = self.rival(near, &link.bucket, to, &prefixes).await?;
+            info.evidence.get_or_insert_default().is_shared = rival.is_some();
+            info.summary = info.sentence();
+            judged.push(info);
+        }
+        Ok(judged)
     }
 
     pub(crate) async fn survey_bucket(

@@ -2,7 +2,7 @@
 //!
 //! Only an enabled rule makes its account a writer: a disabled one needs no right to its destination.
 
-use crate::state::record::{LINKS, LinkIncarnation, LinkName};
+use crate::state::record::LinkIncarnation;
 use crate::{ReplicationError, Replicator};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -66,10 +66,9 @@ impl Replicator {
         let remote = self.remote(bucket, destination).await?;
         // The remotes of other accounts' links. A link may have no record yet, but gets one before it ends.
         let mut foreign = Vec::new();
-        for name in self.catalog.replication_records(LINKS).await? {
-            let link =
-                LinkName::parse(&name).filter(|it| it.destination.bucket == destination.bucket);
-            let Some(link) = link else { continue };
+        let mut links = self.link_names().await?;
+        links.retain(|it| it.destination.bucket == destination.bucket);
+        for link in links {
             let source = self.catalog.bucket_fresh(&link.bucket).await?;
             let source = source.filter(|it| it.owner != bucket.owner);
             if source.is_some_and(|it| LinkIncarnation::of(&it, &link.destination).is_some()) {

@@ -160,9 +160,24 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
             .put_rules(&bucket().await, Arc::unwrap_or_clone(rules))
             .await;
         again.unwrap();
-        // From now on, both may set their rules.
+        // From now on, both may set their rules, but not for the same keys.
         put("alias::bucket").await.unwrap();
-        here.send(PUT, &enabled).await;
+        let refused = here.ask(PUT, &[], &enabled).await;
+        let why = String::from_utf8_lossy(&refused.body);
+        assert!(why.contains("bucket of another account"), "{why}");
+
+        // Rules that an earlier release has stored stay changeable, but neither copy is confirmed.
+        let stored = ringfort_s3::xml::replication::read_replication(enabled.as_bytes()).unwrap();
+        let source = catalog.require_bucket("bucket").await.unwrap();
+        let set = catalog.set_replication(&source, Some(&stored));
+        set.await.unwrap();
+        let narrower = document("<Prefix>a/</Prefix>", "arn:ringfort:s3:other::bucket");
+        for rules in [&enabled, &narrower] {
+            here.send(PUT, rules).await;
+        }
+        let links = replicator.links().await.unwrap();
+        assert_eq!(links.len(), 2);
+        assert!(links.iter().all(|it| it.summary.contains("SHARED")));
     });
 }
 
