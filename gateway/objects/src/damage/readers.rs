@@ -74,20 +74,22 @@ impl Objects {
         Ok(())
     }
 
-    /// The keys and ids of a bucket's versions whose bodies are lost: about a thousand open losses, and as many accepted ones.
+    /// The keys and ids of a bucket's versions whose bodies are lost: about a thousand open losses, and as many accepted ones. The
+    /// flag says whether it has met a suspected loss too.
     ///
     /// # Errors
     /// If the log cannot be read.
     #[boxed]
-    pub async fn lost_bodies(&self, bucket: &str) -> Result<Vec<(String, String)>, CatalogError> {
+    pub async fn lost_bodies(&self, bucket: &str) -> Result<(Vec<(String, String)>, bool), CatalogError> {
         let log = DamageLog::new(self.clone(), VerificationPace::default());
-        let mut lost = Vec::new();
+        let (mut lost, mut has_suspects) = (Vec::new(), false);
         for is_accepted in [false, true] {
             let mut query = DamageQuery::default();
             (query.bucket, query.is_accepted) = (Some(bucket.to_owned()), is_accepted);
             let count_max = lost.len() + LOSSES_LISTED;
             loop {
                 let mut page = log.list(&query).await?;
+                has_suspects |= (page.versions.iter()).any(|it| it.cause == DamageCause::Suspected);
                 let is_of_body =
                     |it| matches!(it, DamageCause::BodyLost | DamageCause::TieredBodyLost);
                 page.versions
@@ -99,7 +101,7 @@ impl Objects {
                 }
             }
         }
-        Ok(lost)
+        Ok((lost, has_suspects))
     }
 }
 

@@ -14,19 +14,26 @@ use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
+const SUSPECTED: &str = "versions may be damaged there: run `ringfort damage check` at that site";
+
 impl Link {
-    /// Fails if a body that this site can read has not arrived. The others are sent all the same.
+    /// Fails if a body that this site can read has not arrived, or while the follower suspects a loss. The other bodies are sent
+    /// all the same.
     #[boxed]
     pub(crate) async fn mend_copies(&self) -> Result<(), ReplicationError> {
         let checkup = Message::Checkup(self.bucket.lists_milliseconds());
-        let lost: Vec<(ObjectKey, String)> = match self.call("test", checkup, None).await {
+        let answer = self.call::<(Vec<(ObjectKey, String)>, bool)>("test", checkup, None);
+        let (lost, has_suspects) = match answer.await {
             // Release 0.6.0 does not know the message. No planned switch goes to such a site.
             Err(ReplicationError::Remote(Refused { message, .. })) if message == MALFORMED => {
                 return Ok(());
             }
             lost => lost?,
         };
-        let mut outcome = Ok(());
+        let mut outcome = match has_suspects {
+            true => Err(ReplicationError::invalid(SUSPECTED)),
+            false => Ok(()),
+        };
         for (key, id) in lost {
             let work = KeyWork::new(key, SyncReason::Check);
             let sent = KeyTask::new(self, &work).send_again(id).await;

@@ -68,7 +68,8 @@ pub(crate) enum Message {
     HasRoom,
     /// Names versions of any keys. Answered with the [`ReplicaAcl`] of each, if it is an object.
     ReadAcls(Vec<(ObjectKey, String)>),
-    /// Whether the sender's bucket lists milliseconds. Answered with the keys and ids of versions whose bodies the receiver has lost.
+    /// Whether the sender's bucket lists milliseconds. Answered with the keys and ids of versions whose bodies the receiver has lost,
+    /// and whether it suspects more.
     Checkup(bool),
     /// Names such a version, and is followed by its body as `Object` is. The answer is empty.
     Mend(String, Box<ReplicaObject>),

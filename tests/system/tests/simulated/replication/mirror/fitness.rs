@@ -253,6 +253,31 @@ fn a_lost_body_is_neither_confirmed_nor_switched_to() {
 }
 
 #[test]
+fn a_suspected_loss_is_not_confirmed() {
+    use ringfort_types::damage::{FoundBy, Suspicion};
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", &"x".repeat(200_000)).await;
+        pair(&here, &there).await;
+        assert!(is_confirmed(&here).await);
+
+        let (gateway, key) = (there.gateway(), ObjectKey::parse("key").unwrap());
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        let object = gateway.objects().object(&System, &bucket, &key);
+        let version = object.find(None, false).await.unwrap().head.version;
+        // The follower's check of the body cannot end, so the suspicion stays.
+        let network = &there.cluster.world.network;
+        for kind in ["VerifyChunk", "FetchChunk", "FindPieces"] {
+            network.lose_answers(kind);
+        }
+        let suspicion = Suspicion::of_version(bucket.reference.id, &key, version, FoundBy::Read);
+        gateway.coordinator().suspect_damage(suspicion);
+        pass_seconds(60).await;
+        assert_eq!(damaged(&there).await, 1);
+        assert!(!is_confirmed(&here).await);
+    });
+}
+
+#[test]
 fn a_body_that_both_sites_have_lost_stops_a_switch_until_the_follower_accepts_that() {
     on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", &"x".repeat(200_000)).await;
