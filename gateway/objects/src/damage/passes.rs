@@ -19,6 +19,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const LEASE: Duration = Duration::from_secs(20);
+/// A pass that finds no versions confirms nothing, so the next one follows soon.
+const EMPTY_PASS_EVERY_MS: u64 = 60_000;
 /// Roughly how many lost bodies one pass tries to read from remote stores. The pass picks them at random. If one turns out to be
 /// readable, the pass also tries the other bodies in the same batch.
 const TIER_READS_PER_PASS: u64 = 8;
@@ -225,7 +227,11 @@ impl SharedJob for Passes {
         let (register, mut record) = log.read_task(task).await?;
         let now_ms = log.now_ms();
         let era = log.era();
-        if !record.is_due(log.period_ms(task), now_ms, era) {
+        let mut period_ms = log.period_ms(task);
+        if task == Task::Versions && record.finished.as_ref().is_some_and(|it| it.versions == 0) {
+            period_ms = period_ms.min(EMPTY_PASS_EVERY_MS);
+        }
+        if !record.is_due(period_ms, now_ms, era) {
             return Ok(Step::Done);
         }
 

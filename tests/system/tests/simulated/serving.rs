@@ -53,6 +53,20 @@ fn gateways_that_all_fail_stay_in_the_load_balancer() {
 }
 
 #[test]
+fn the_first_object_of_a_new_store_is_soon_checked() {
+    on_cluster(1, async |cluster| {
+        let (clients, checker) = (cluster.clients(1), Checker::new(&cluster));
+        create_bucket(&clients, BUCKET).await.unwrap();
+        checker.await_green(SHOWS_WITHIN).await.unwrap();
+        let put = Request::new(Method::PUT, &format!("/{BUCKET}/first"));
+        Client::new(&clients, SHOWS_WITHIN).ask(0, put).await;
+        sleep(Duration::from_secs(80)).await;
+        let report = checker.report().await.unwrap();
+        assert!(!format!("{report:?}").contains("there were none"));
+    });
+}
+
+#[test]
 fn strangers_raise_no_alarm_and_the_probe_writes_nothing() {
     on_cluster(1, async |cluster| {
         let (clients, checker) = (cluster.clients(1), Checker::new(&cluster));

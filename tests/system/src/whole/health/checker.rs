@@ -12,6 +12,7 @@ use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_api::feed::PostFeedGaps;
 use ringfort_admin_api::health::{Diagnosis, GetDiagnosis};
 use ringfort_admin_api::kms::{GetKmsKeys, KmsExported, KmsSource, PostKmsExported};
+use ringfort_admin_api::message::GetBuckets;
 use ringfort_doctor::{SECOND_LOOK, confirmed};
 use ringfort_ring::id::Era;
 use serde::de::DeserializeOwned;
@@ -184,13 +185,29 @@ impl<'a> Checker<'a> {
         self.await_report("clear", within, is_clear).await.map(drop)
     }
 
-    /// Waits until every claim is confirmed.
+    /// Waits until every claim is confirmed. Only while the store has no objects may their claim stay open.
     pub async fn await_green(&self, within: Duration) -> Result<(), String> {
-        // A pass over no objects confirms nothing, and a run may leave none.
+        let deadline = Instant::now() + within;
         let is_settled = |it: &Claim| is_confirmed(it) || it.evidence.contains("there were none");
         let is_green = |report: &Diagnosis| report.claims.iter().all(is_settled);
-        let green = self.await_report("confirm everything", within, is_green);
-        green.await.map(drop)
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let report = self.await_report("confirm everything", left, is_green);
+            if report.await?.claims.iter().all(is_confirmed) || self.has_no_objects().await? {
+                return Ok(());
+            }
+            if left.is_zero() {
+                return Err(format!("no pass has found the objects within {within:?}"));
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// A bucket that is still being counted may have some.
+    async fn has_no_objects(&self) -> Result<bool, String> {
+        let buckets = self.call(GetBuckets {}).await?.buckets;
+        let mut counts = buckets.iter().map(|it| it.usage.map(|it| it.objects));
+        Ok(counts.all(|it| it == Some(0)))
     }
 
     /// The open or the accepted records of the damage log. Mere suspicions are left out.
