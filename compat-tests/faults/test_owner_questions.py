@@ -134,6 +134,10 @@ def test_doctor_reports_what_quotas_and_expiries_refuse_at_any_gateway(cluster, 
     found = findings(cluster)
     assert brief.access_key in found["key-expired"]["what"] and not found["key-expired"]["is_problem"]
     assert found["quota-exceeded"]["is_problem"] and all(name in found["quota-exceeded"]["what"] for name in (bucket, "Account team"))
+    # Neither another limit nor a lower one ends the refusals.
+    cluster.admin("account", "quota", "team", "--objects", "0", "--bytes", "1GiB")
+    cluster.admin("bucket", "quota", bucket, "--objects", "0")
+    assert all(name in findings(cluster)["quota-exceeded"]["what"] for name in (bucket, "Account team"))
     cluster.admin("bucket", "quota", bucket, "--objects", "10")
     cluster.admin("account", "quota", "team", "--objects", "10")
     assert not any(code.startswith("quota") for code in findings(cluster))

@@ -10,6 +10,7 @@ use super::model::bucket::Bucket;
 use super::model::limits::{Quota, RateLimit};
 use super::record::{BucketRecord, Record, RecordError, read_extension};
 use super::registers::{Update, unless_lost};
+use super::sightings::Sighting;
 use super::{CHANGED_MEANWHILE, Catalog};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
@@ -80,6 +81,8 @@ impl Catalog {
         quota: Quota,
     ) -> Result<(), CatalogError> {
         self.check_replaced_limit(Some(bucket.quota), quota)?;
+        let full = |limit| Sighting::FullBucket(bucket.reference.id, limit);
+        self.keep_refusals(full, (bucket.quota, quota)).await?;
         let encoded = (!quota.is_none()).then(|| encode(&quota));
         let settings = [(ExtensionTag::QUOTA, encoded), (OWN_QUOTA_TAG, None)];
         self.set_settings(bucket, &settings).await
@@ -95,6 +98,8 @@ impl Catalog {
         bucket: &Bucket,
         quota: Quota,
     ) -> Result<(), CatalogError> {
+        let full = |limit| Sighting::FullBucket(bucket.reference.id, limit);
+        self.keep_refusals(full, (bucket.quota, quota)).await?;
         self.change_rules(bucket, &|record| {
             let current = record.extensions.bytes(ExtensionTag::QUOTA);
             let wanted = (!quota.is_none()).then_some(&quota);
@@ -158,7 +163,10 @@ impl Catalog {
             let stored = std::mem::replace(&mut it.quota, quota);
             self.check_replaced_limit(Some(stored), quota)
         };
-        self.change_account(account, &set).await
+        let before = self.account_quota(account).await;
+        self.change_account(account, &set).await?;
+        let full = |limit| Sighting::FullAccount(account, limit);
+        self.keep_refusals(full, (before?, quota)).await
     }
 
     /// An account's rate limit, read fresh from its register.

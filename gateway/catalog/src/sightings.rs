@@ -22,9 +22,9 @@ const STEP_MS: u64 = 5 * 60 * 1_000;
 pub enum Sighting<'a> {
     /// The access key with this id, or one of its sessions, has authenticated a request.
     Key(&'a str),
-    /// A request has named this key after its expiry.
+    /// A client has proved its secret for this key after its expiry.
     ExpiredKey(&'a str),
-    /// This quota has refused a write. A new quota starts with a clean record.
+    /// This [limit](Quota::limits) has refused a write. A higher limit starts with a clean record.
     FullBucket(BucketId, Quota),
     /// The same for an account.
     FullAccount(&'a str, Quota),
@@ -105,13 +105,38 @@ impl Catalog {
     /// If the register could not be changed. The next call tries again.
     pub async fn save_sightings(&self) -> Result<(), CatalogError> {
         let seen = self.unsaved_sightings.read().clone();
+        self.save_times(&seen).await?;
+        let mut unsaved = self.unsaved_sightings.write();
+        unsaved.retain(|sighting, at_ms| seen.get(sighting) != Some(at_ms));
+        Ok(())
+    }
+
+    /// Passes the refusals of each lowered limit on to the new one, which would have refused the same writes.
+    pub(crate) async fn keep_refusals<'a>(
+        &self,
+        sighting: impl Fn(Quota) -> Sighting<'a>,
+        (old, new): (Quota, Quota),
+    ) -> Result<(), CatalogError> {
+        for (old, new) in old.limits().into_iter().zip(new.limits()) {
+            if !new.is_none()
+                && (new.objects, new.bytes) < (old.objects, old.bytes)
+                && let Some(at_ms) = self.sightings().await?.last(sighting(old))
+            {
+                let seen = Times::from([(encode(&sighting(new)), at_ms)]);
+                self.save_times(&seen).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn save_times(&self, seen: &Times) -> Result<(), CatalogError> {
         let merge = |found: Option<Stored<Sightings>>| {
             let mut record = found.unwrap_or_default();
             let begins = record.value.since_ms.is_none() && self.level() >= Some(level::SIGHTINGS);
             if begins {
                 record.value.since_ms = Some(self.coordinator.environment().now_ms());
             }
-            Ok::<_, CatalogError>(match record.value.merge(&seen) || begins {
+            Ok::<_, CatalogError>(match record.value.merge(seen) || begins {
                 true => Update::Set(record, ()),
                 false => Update::Keep(()),
             })
@@ -119,8 +144,6 @@ impl Catalog {
         if !seen.is_empty() {
             self.registers.update(REGISTER, merge).await?;
         }
-        let mut unsaved = self.unsaved_sightings.write();
-        unsaved.retain(|sighting, at_ms| seen.get(sighting) != Some(at_ms));
         Ok(())
     }
 

@@ -365,7 +365,7 @@ impl QuotaReservation {
     /// `QuotaExceeded`.
     pub(crate) fn check(&self, growth: UsageDelta) -> Result<(), S3Error> {
         let exceeded = self.limits.iter().find(|limit| !limit.fits(growth));
-        exceeded.map_or(Ok(()), |limit| Err(limit.refuse()))
+        exceeded.map_or(Ok(()), |limit| Err(limit.refuse(growth)))
     }
 
     /// Reserves quota for a write. Anything that this reservation held before is released first.
@@ -379,7 +379,7 @@ impl QuotaReservation {
                 for taken in &self.limits[..at] {
                     taken.held.ledger.lock().release(growth);
                 }
-                return Err(limit.refuse());
+                return Err(limit.refuse(growth));
             }
         }
         *self.taken.lock() = growth;
@@ -422,10 +422,13 @@ impl QuotaLimit {
         self.held.ledger.lock().fits(self.quota, growth)
     }
 
-    fn refuse(&self) -> S3Error {
+    fn refuse(&self, growth: UsageDelta) -> S3Error {
+        let [of_objects, of_bytes] = self.quota.limits();
+        let has_room = self.held.ledger.lock().fits(of_objects, growth);
+        let limit = if has_room { of_bytes } else { of_objects };
         let (whose, sighting) = match &self.holder {
-            QuotaScope::Bucket(id) => ("bucket", Sighting::FullBucket(*id, self.quota)),
-            QuotaScope::Account(name) => ("account", Sighting::FullAccount(name, self.quota)),
+            QuotaScope::Bucket(id) => ("bucket", Sighting::FullBucket(*id, limit)),
+            QuotaScope::Account(name) => ("account", Sighting::FullAccount(name, limit)),
         };
         if let Some(quotas) = &self.reports_to {
             quotas.catalog.note(sighting);

@@ -14,19 +14,23 @@ pub(crate) async fn gather(catalog: &Catalog) -> Result<LimitEvidence, CatalogEr
 
     let mut found = LimitEvidence::default();
     for (name, account) in quotas::account_totals(catalog, &buckets, &usage).await? {
+        let full = |limit| seen.last(Sighting::FullAccount(&name, limit));
+        let [of_objects, of_bytes] = quotas::of_info(account.quota).limits().map(full);
         found.quotas.push(QuotaEvidence {
             holder: format!("Account {name}"),
             quota: account.quota,
             usage: account.usage,
-            refused_ms: seen.last(Sighting::FullAccount(&name, quotas::of_info(account.quota))),
+            refused_ms: of_objects.max(of_bytes),
         });
     }
     for (bucket, usage) in buckets.iter().zip(usage) {
+        let full = |limit| seen.last(Sighting::FullBucket(bucket.reference.id, limit));
+        let [of_objects, of_bytes] = bucket.quota.limits().map(full);
         found.quotas.push(QuotaEvidence {
             holder: format!("Bucket {}", bucket.name),
             quota: quotas::to_info(bucket.quota),
             usage,
-            refused_ms: seen.last(Sighting::FullBucket(bucket.reference.id, bucket.quota)),
+            refused_ms: of_objects.max(of_bytes),
         });
     }
     for key in catalog.list_keys().await? {

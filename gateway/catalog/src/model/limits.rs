@@ -12,6 +12,11 @@ pub struct Quota {
 }
 
 impl Quota {
+    /// Its limit on objects, and that on bytes, each as a quota of its own.
+    pub fn limits(self) -> [Self; 2] {
+        [(self.objects, None), (None, self.bytes)].map(|(objects, bytes)| Self { objects, bytes })
+    }
+
     /// Whether it limits nothing.
     pub fn is_none(&self) -> bool {
         *self == Self::default()
