@@ -16,7 +16,7 @@ mod token;
 mod web_identity;
 
 pub use people::{DURATION_KEY, SIGN_IN_ACTION};
-pub use requester::{KEY_EXPIRED, signer};
+pub use requester::{KEY_EXPIRED, client_signer, signer};
 pub use sign_in::{Credentials, WebSignIn, sign_in, sign_in_with_password};
 
 use crate::query_api::{Action, QueryError, QueryRequest, Reply};

@@ -4,8 +4,9 @@ use crate::caller::Client;
 use crate::error::ApiError;
 use crate::{AdminState, hash_token};
 use axum::http::StatusCode;
-use ringfort_access::sts;
+use ringfort_access::sts::{self, KEY_EXPIRED};
 use ringfort_catalog::AccessKey;
+use ringfort_s3::error::S3Error;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 
@@ -34,8 +35,9 @@ pub(super) async fn verify_key(
     id: &str,
     secret: &str,
 ) -> Result<Option<Arc<AccessKey>>, ApiError> {
-    let key = find_key(state, id, None).await?;
-    Ok(key.filter(|key| hash_token(&key.secret).ct_eq(&hash_token(secret)).into()))
+    let proves = |known: &str| bool::from(hash_token(known).ct_eq(&hash_token(secret)));
+    let found = sts::client_signer(&state.identities, (id, None), proves).await;
+    Ok(unless_refused(found)?.filter(|key| proves(&key.secret)))
 }
 
 /// The access key or the temporary credentials, if S3 would accept them now.
@@ -44,8 +46,13 @@ pub(super) async fn find_key(
     id: &str,
     sts_token: Option<&str>,
 ) -> Result<Option<Arc<AccessKey>>, ApiError> {
-    match sts::signer(&state.identities, id, sts_token).await {
+    unless_refused(sts::signer(&state.identities, id, sts_token).await)
+}
+
+fn unless_refused<T>(found: Result<T, S3Error>) -> Result<Option<T>, ApiError> {
+    match found {
         Ok(key) => Ok(Some(key)),
+        Err(error) if error.message == KEY_EXPIRED => Err(ApiError::unauthenticated(KEY_EXPIRED)),
         Err(error) if error.status() < 500 => Ok(None),
         Err(error) => Err(ApiError::unavailable(format!(
             "the cluster cannot look up access keys now ({}): the admin token still works",

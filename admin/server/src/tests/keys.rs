@@ -78,6 +78,30 @@ async fn an_expired_key_cannot_be_enabled() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_expired_key_is_named_so_and_counts_as_used_only_with_its_secret() {
+    let (process, _) = Process::with_first_key().await;
+    let terms = KeyTerms {
+        expires_ms: Some(1),
+        ..KeyTerms::default()
+    };
+    let catalog = &process.catalog;
+    let made = catalog.create_key_with(NewKey::drawn(Role::Admin), terms);
+    let key = AccessKey::clone(&made.await.unwrap());
+    let guessed = AccessKey {
+        secret: "wrong".to_owned(),
+        ..key.clone()
+    };
+    for (key, is_noted) in [(guessed, false), (key, true)] {
+        let reply = process.send_as(&key, "GET keys", &Value::Null).await;
+        assert_eq!(reply.status, 401);
+        assert!(reply.body.to_string().contains("has expired"));
+        let sighting = ringfort_catalog::Sighting::ExpiredKey(&key.id);
+        let seen = catalog.sightings().await.unwrap().last(sighting);
+        assert_eq!(seen.is_some(), is_noted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_keys_use_is_unknown_until_uses_are_recorded() {
     let (process, operator, admin) = two_accounts().await;
     let known = async |key: &AccessKey| {

@@ -52,6 +52,26 @@ pub async fn signer(
     Ok(key)
 }
 
+/// Like [`signer`], but also records for `doctor` that a client uses an expired key, if it `proves` that it knows the secret. A
+/// key's id is no secret, so it raises no alarm by itself.
+///
+/// # Errors
+/// As [`signer`].
+pub async fn client_signer(
+    service: &Arc<IdentityService>,
+    (key_id, token): (&str, Option<&str>),
+    proves: impl FnOnce(&str) -> bool,
+) -> Result<Arc<AccessKey>, S3Error> {
+    let (found, catalog) = (signer(service, key_id, token).await, service.catalog());
+    if found.as_ref().is_err_and(|it| it.message == KEY_EXPIRED)
+        && let Ok(Some(key)) = catalog.known_key(key_id).await
+        && proves(&key.secret)
+    {
+        catalog.note(Sighting::ExpiredKey(key_id));
+    }
+    found
+}
+
 /// A token is valid for the access key id that was issued with it, until it expires.
 fn check(key: &AccessKey, key_id: &str, now_ms: u64) -> Result<(), S3Error> {
     let expires_ms = key.session.as_ref().map_or(0, |session| session.expires_ms);
@@ -269,7 +289,6 @@ pub(super) async fn access_key(
     let key = found.map_err(|error| refusal(&error.into()))?;
     let now_ms = catalog.coordinator().environment().now_ms();
     if key.iter().any(|it| it.terms.has_expired(now_ms)) {
-        catalog.note(Sighting::ExpiredKey(key_id));
         let mut error = no_such_key(shown);
         error.message = KEY_EXPIRED.into();
         return Err(error);

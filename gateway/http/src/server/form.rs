@@ -70,9 +70,10 @@ pub(super) async fn post_object(
         Some(auth) => {
             let id = auth.access_key_id();
             let token = auth.session_token();
-            let found = sts::signer(gateway.identities(), id, token).await;
-            let access_key = found.inspect_err(|error| audit.record_expiry(id, error))?;
             let verifier = gateway.verifier_for_region().await?;
+            let proves = |secret: &str| verifier.verify_form(&auth, secret).is_ok();
+            let found = sts::client_signer(gateway.identities(), (id, token), proves).await;
+            let access_key = found.inspect_err(|error| audit.record_expiry(id, error))?;
             let verified = verifier.verify_form(&auth, &access_key.secret);
             audit.record_key(&access_key, verified.is_ok());
             let verified = verified?;

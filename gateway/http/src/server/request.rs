@@ -403,16 +403,18 @@ pub(super) async fn authenticate(
     gateway.verifier.check_allowed(auth)?;
     let id = auth.access_key_id().unwrap_or_default();
     let token = sigv4::session_token(parts)?;
+    let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
+    let verifier = gateway.verifier_for_region().await?;
+    let verify = |secret: &str| verifier.verify_for(operation, auth, parts, secret, now);
+    let proves = |secret: &str| verify(secret).is_ok();
     let key = match parts.extensions.get() {
         Some(DelegatedKey(key)) => Arc::clone(key),
-        None => sts::signer(gateway.identities(), id, token.as_deref())
+        None => sts::client_signer(gateway.identities(), (id, token.as_deref()), proves)
             .await
             .inspect_err(|error| audit.record_expiry(id, error))?,
     };
 
-    let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
-    let verifier = gateway.verifier_for_region().await?;
-    let verified = verifier.verify_for(operation, auth, parts, &key.secret, now);
+    let verified = verify(&key.secret);
     audit.record_key(&key, verified.is_ok());
     Ok((verified?, key))
 }
