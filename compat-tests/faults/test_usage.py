@@ -197,7 +197,8 @@ def test_series_need_a_credential_and_end_with_their_bucket(cluster):
 
 
 def test_du_explains_every_byte_of_a_bucket_over_several_pages(cluster):
-    s3, bucket = s3_client(cluster.endpoints[0], new_account(cluster, "archive")), {"Bucket": "deep"}
+    keys = new_account(cluster, "archive")
+    s3, bucket = s3_client(cluster.endpoints[0], keys), {"Bucket": "deep"}
     s3.create_bucket(**bucket)
     s3.put_bucket_versioning(**bucket, VersioningConfiguration={"Status": "Enabled"})
     s3.put_object(**bucket, Key="a/gone", Body=b"1" * 100)
@@ -223,6 +224,12 @@ def test_du_explains_every_byte_of_a_bucket_over_several_pages(cluster):
         ["a/", "100 B", "-", "100 B in 1", "-", "-"],
         ["total", "390.7 KiB", "-", "100 B in 1", "-", "390.6 KiB in 52"],
     ]
+    listing = {"Effect": "Allow", "Action": "s3:ListBucket*", "Resource": "*", "Condition": {"StringLike": {"s3:prefix": "a/*"}}}
+    iam = iam_client(cluster.endpoints[0], keys)
+    iam.create_user(UserName="narrow")
+    iam.put_user_policy(UserName="narrow", PolicyName="a", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": listing}))
+    narrow = "{AccessKeyId}:{SecretAccessKey}".format(**iam.create_access_key(UserName="narrow")["AccessKey"])
+    assert [ask(cluster, f"buckets/deep/usage{it}", credential=narrow)[0] for it in ("?prefix=a/", "?prefix=b/", "")] == [200, 403, 403]
     for query in ("after=zz", "after=ff", "prefix=%00"):
         assert ask(cluster, f"buckets/deep/usage?{query}")[0] == 400
     assert ask(cluster, "buckets/deep/usage", credential=f"{cluster.alt_keys().access_key}:{cluster.alt_keys().secret_key}")[0] == 403

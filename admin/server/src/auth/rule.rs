@@ -22,6 +22,8 @@ pub(crate) enum Rule {
     BucketAdmin(Right),
     /// Also members of that account who have this S3 permission for the bucket.
     Bucket(Right, &'static str),
+    /// The same, if the permission may be limited to a prefix. The handler checks it for the prefix that the request names.
+    Prefix(Right, &'static str),
     /// Whom the inner rule admits, and an operator with this right: whoever may change something may see it.
     Or(Right, &'static Self),
 }
@@ -41,15 +43,17 @@ impl Rule {
             Self::OwnAccount(_) if caller.administered_account().is_some() => Ok(()),
             Self::Operator(right) | Self::OwnAccount(right) => caller.require(right),
             Self::AccountInPath(right) => caller.require_for(right, subject),
-            Self::BucketAdmin(right) | Self::Bucket(right, _) if caller.has(right) => Ok(()),
+            _ if self.right().is_some_and(|right| caller.has(right)) => Ok(()),
             Self::BucketAdmin(right) => match bucket_lookup::lookup(state, subject).await? {
                 Some(bucket) => caller.require_for(right, &bucket.owner),
                 None => caller.require(right),
             },
-            Self::Bucket(right, action) => {
+            Self::Bucket(right, action) | Self::Prefix(right, action) => {
                 match (bucket_lookup::lookup(state, subject).await?, &caller.key) {
                     (Some(bucket), Some(key)) if key.owner == bucket.owner => {
-                        if policy::allows(&caller.client.facts(state, key), &bucket, action) {
+                        let facts = caller.client.facts(state, key);
+let is_for_handler = matches!(self, Self::Prefix(..));
+if is_for_handler || policy::allows(&facts, &bucket, action) {
                             return Ok(());
                         }
                         Err(ApiError::access_denied(format!(
@@ -72,6 +76,7 @@ impl Rule {
             | Self::OwnAccount(right)
             | Self::AccountInPath(right)
             | Self::BucketAdmin(right)
+            | Self::Prefix(right, _)
             | Self::Bucket(right, _) => Some(right),
         }
     }
@@ -83,7 +88,7 @@ impl Rule {
             Self::SignedIn => "signed-in",
             Self::Operator(_) => "nobody",
             Self::OwnAccount(_) | Self::AccountInPath(_) | Self::BucketAdmin(_) => "account-admin",
-            Self::Bucket(_, action) => action,
+            Self::Bucket(_, action) | Self::Prefix(_, action) => action,
             Self::Or(_, rule) => rule.others(),
         }
     }
