@@ -26,7 +26,7 @@ pub(crate) struct StatusArgs {
     /// Also show the layout, nodes, disks, scrubs, tiers and remote copies
     #[arg(long, short)]
     verbose: bool,
-    /// First wait until the next node may be restarted: everything is replicated and compared
+    /// First wait until the next node may be restarted: everything is replicated and compared. Exit code 1 after 10 minutes without progress
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -73,9 +73,17 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
 
 /// Whether the cluster has recovered from the last restart.
 fn judge_restart(status: ClusterStatus) -> Verdict<()> {
-    match status.is_ready && status.replication.is_whole {
+    let it = status.replication;
+    let left = it.replicas_short + it.missing_chunks + (it.uncompared.len() as u64);
+    let progress = Progress::new(&it.sentence).with_left(left);
+    match status.is_ready && it.is_whole {
         true => Verdict::Done(()),
-        false => Verdict::Waiting(Progress::new(status.replication.sentence)),
+        false if it.bytes_per_s > 0 => Verdict::Waiting(progress),
+        false => Verdict::Blocked {
+            progress,
+            patience: std::time::Duration::from_mins(10),
+            outcome: Err(Failure::failed(it.sentence)),
+        },
     }
 }
 
@@ -487,6 +495,15 @@ mod tests {
             assert_eq!(text.contains("replicated  YES"), is_back, "{text}");
             assert_eq!(text.contains("3 of 3 nodes answer"), is_back, "{text}");
         }
+    }
+
+    #[test]
+    fn a_wait_for_a_node_that_stays_down_ends() {
+        assert!(matches!(judge_restart(seen(3).0), Verdict::Done(())));
+        let Verdict::Blocked { outcome, .. } = judge_restart(seen(2).0) else {
+            panic!("the wait has no limit");
+        };
+        assert!(outcome.is_err());
     }
 
     #[test]
