@@ -174,7 +174,8 @@ def test_changes_of_identities_have_the_same_form_through_iam_and_the_admin_api(
     server.run("user", "create", user)
     iam.create_group(GroupName=group)
     server.run("group", "add", group, user)
-    iam.remove_user_from_group(GroupName=group, UserName=user)
+    for _ in range(2):
+        iam.remove_user_from_group(GroupName=group, UserName=user)
     server.run("policy", "attach", "AmazonS3FullAccess", "--group", group)
     iam.put_user_policy(UserName=user, PolicyName="own", PolicyDocument=document)
     key = iam.create_access_key(UserName=user)["AccessKey"]
@@ -193,6 +194,7 @@ def test_changes_of_identities_have_the_same_form_through_iam_and_the_admin_api(
         (admin, "CreateGroup", f"group/{group}", "", ""),
         (token, "AddUserToGroup", f"user/{user} group/{group}", "", ""),
         (admin, "RemoveUserFromGroup", f"user/{user} group/{group}", "", ""),
+        (admin, "RemoveUserFromGroup", f"user/{user} group/{group}", "they were no member, so nothing has changed", ""),
         (token, "AttachGroupPolicy", f"group/{group} policy/AmazonS3FullAccess", "", ""),
         (admin, "PutUserPolicy", f"user/{user} policy/own", document, ""),
         (admin, "CreateAccessKey", of_key, "by-policy", ""),

@@ -232,13 +232,9 @@ async fn apply(
             ("AddUserToGroup", format!("added {user} to group {group}"))
         }
         IdentityChange::RemoveFromGroup { user, group } => {
-            catalog.set_membership(account, user, group, false).await?;
             let mut done = format!("removed {user} from group {group}");
-            let group = catalog
-                .identity(account, IdentityKind::Group, group)
-                .await?;
-            if group.has_member(&catalog.identity(account, IdentityKind::User, user).await?) {
-                done += ", but a link keeps them in it: remove them from the provider's group too";
+            if let Some(caveat) = catalog.leave_group(account, (user, group)).await? {
+                done += &format!(", but {caveat}");
             }
             ("RemoveUserFromGroup", done)
         }

@@ -149,8 +149,8 @@ pub async fn run(action: &str, call: &QueryRequest) -> IamResult {
     let answered = answered.await;
     if is_change {
         let code = answered.as_ref().err().map_or("", |error| error.code);
-        // A new key's id is not in the form, so its audit line is written where the key is created.
-        if action != "CreateAccessKey" || !code.is_empty() {
+        // The form names neither a new key's id nor what a removal has done, so those handlers write their own audit lines.
+        if !matches!(action, "CreateAccessKey" | "RemoveUserFromGroup") || !code.is_empty() {
             // A refused request sets no new value.
             let value = match code.is_empty() {
                 true => new_value(&call.form),

@@ -1,9 +1,8 @@
 //! Groups, and who is in them.
 
-use super::IamResult;
 use super::access::{arn, require, signer, subject};
 use super::paging::{identity_page, page};
-use super::write;
+use super::{IamResult, named, note, write};
 use crate::query_api::{QueryRequest, Reply};
 use ringfort_catalog::{Identity, IdentityKind, NewIdentity};
 
@@ -58,19 +57,21 @@ pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
     }))
 }
 
-pub(super) async fn add_user(call: &QueryRequest) -> IamResult {
-    set_membership(call, true).await
-}
-
-pub(super) async fn remove_user(call: &QueryRequest) -> IamResult {
-    set_membership(call, false).await
-}
-
 /// As on AWS, the permission for the group is what counts.
-async fn set_membership(call: &QueryRequest, is_member: bool) -> IamResult {
+pub(super) async fn add_user(call: &QueryRequest) -> IamResult {
     let (group, catalog) = subject(call, KIND).await?;
     let user = call.form.require("UserName")?;
-    let changed = catalog.set_membership(&group.account, user, &group.name, is_member);
+    let changed = catalog.set_membership(&group.account, user, &group.name, true);
     changed.await?;
+    Ok(Reply::default())
+}
+
+/// Succeeds for a user who is no member, and says so in the audit log.
+pub(super) async fn remove_user(call: &QueryRequest) -> IamResult {
+    let (group, catalog) = subject(call, KIND).await?;
+    let names = (call.form.require("UserName")?, group.name.as_str());
+    let caveat = catalog.leave_group(&group.account, names).await?;
+    let what = named(&call.form);
+    note(call, "RemoveUserFromGroup", &what, caveat.unwrap_or(""), "");
     Ok(Reply::default())
 }

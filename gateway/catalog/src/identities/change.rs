@@ -153,6 +153,27 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
+    /// Removes a user from a group. Returns why that had no effect, if so, for the answer and the audit log.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_membership`].
+    #[boxed]
+    pub async fn leave_group(
+        &self,
+        account: &str,
+        (user, name): (&str, &str),
+    ) -> IdentityResult<Option<&'static str>> {
+        let group = self.identity(account, IdentityKind::Group, name).await?;
+        let is_member = |user: Identity| group.has_member(&user);
+        let was_member = is_member(self.identity(account, IdentityKind::User, user).await?);
+        self.set_membership(account, user, name, false).await?;
+        if is_member(self.identity(account, IdentityKind::User, user).await?) {
+            let why = "a link keeps them in it: remove them from the provider's group too";
+            return Ok(Some(why));
+        }
+        Ok((!was_member).then_some("they were no member, so nothing has changed"))
+    }
+
     /// Gives a user or a group an inline policy, replacing any with the same name.
     ///
     /// # Errors
