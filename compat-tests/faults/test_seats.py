@@ -1,7 +1,11 @@
-"""Removing a node passes on its seat in the control set."""
+"""The control set follows the layout: it grows with the replicas, and a removed node passes on its seat."""
+
+import json
 
 import pytest
 from harness.cluster import FEW_PARTITIONS, Cluster
+from harness.fetch import fetch
+from harness.process import wait_until
 
 
 def test_the_only_member_is_removed_and_its_successor_admits_nodes():
@@ -20,5 +24,17 @@ def test_the_only_member_is_removed_and_its_successor_admits_nodes():
         assert (layout["control"], [node["name"] for node in layout["nodes"]]) == (["n2"], ["n2"])
         assert cluster.admin("cluster", "token", "--role", "node", asked=1)["token"]
         assert not cluster.panics()
+    finally:
+        cluster.stop()
+
+
+def test_the_admin_api_grows_the_control_set_with_the_replicas():
+    cluster = Cluster(nodes=3, replicas=1, gateways=1, settings=FEW_PARTITIONS).start()
+    try:
+        assert len(cluster.admin("layout", "show")["control"]) == 1
+        headers = {"authorization": f"Bearer {cluster.admin_token}", "content-type": "application/json"}
+        body = json.dumps({"changes": [{"replicas": {"count": 3}}]})
+        assert fetch("POST", f"http://{cluster.gateway_admin[0]}/admin/v1/layout/changes", body, headers)[0] == 200
+        wait_until(lambda: sorted(cluster.admin("layout", "show")["control"]) == ["n1", "n2", "n3"], "three members", 60)
     finally:
         cluster.stop()

@@ -33,9 +33,6 @@ use std::time::Duration;
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
 /// How long a removal waits for the new control set to take over. It ends before the client times out.
 const SEATED_WITHIN: Duration = Duration::from_secs(15);
-/// How long the only member of a control set outlasts its seat. Its successor fetches the certificate authority from it at once,
-/// and again every two seconds if that fails.
-const AUTHORITY_FETCHED_WITHIN: Duration = Duration::from_secs(5);
 
 /// Submits changes to the control set, from any process.
 pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
@@ -74,15 +71,16 @@ pub(crate) async fn plan(
     with_advice(&state, &request, answer).await
 }
 
-async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan, ApiError> {
+async fn preview(state: AdminState, mut request: ChangeRequest) -> Result<LayoutPlan, ApiError> {
     let layout = current(&state)?;
     tiers::check_layout_change(&state, &request).await?;
-    let mut reseated = None;
+    let asked = request.changes.len();
+    let reseated = layout_seats::complete(&state, &layout, &mut request).await?;
+    let is_reseated = reseated.is_some() || request.changes.len() > asked;
     let next = if request.changes.is_empty() {
         Layout::clone(&layout)
     } else {
         let change = request.resolve(&layout).map_err(ApiError::invalid)?;
-        reseated = layout_seats::reseated(&state, &layout, &change).await?;
         next_layout(reseated.as_ref().unwrap_or(&layout), &change)?
     };
     let loss = layout_loss::assess(&state, &layout, &next).await?;
@@ -117,8 +115,11 @@ async fn preview(state: AdminState, request: ChangeRequest) -> Result<LayoutPlan
                 short_id(disk)
             )
         }));
-        let members = reseated.map(|it| LayoutState::new(&it).control.join(", "));
+        let members = is_reseated.then(|| LayoutState::new(&next).control.join(", "));
         plan.warnings.extend(members.map(|it| format!("the control set becomes {it}")));
+        if next.replicas > layout.replicas && next.control.len() < usize::from(next.replicas) {
+            plan.warnings.push("the control set will have fewer nodes than there are replicas: enlarge it once more nodes respond".to_owned());
+        }
         let revoked = layout.nodes.iter().filter(|node| next.revoked.contains(&node.id));
         plan.warnings.extend(revoked.map(|node| {
             format!(
@@ -155,12 +156,12 @@ pub(crate) async fn change(
 async fn submit(
     state: AdminState,
     caller: Caller,
-    request: ChangeRequest,
+    mut request: ChangeRequest,
 ) -> Result<Changed, ApiError> {
     let layout = current(&state)?;
+    let reseated = layout_seats::complete(&state, &layout, &mut request).await?;
     let change = request.resolve(&layout).map_err(ApiError::invalid)?;
     tiers::check_layout_change(&state, &request).await?;
-    let reseated = layout_seats::reseated(&state, &layout, &change).await?;
     // No seat moves for a removal that would then be refused.
     if request.preview.is_some() || reseated.is_some() {
         let next = next_layout(reseated.as_ref().unwrap_or(&layout), &change)?;
@@ -169,8 +170,9 @@ async fn submit(
             checked.map_err(|why| ApiError::conflict(PREVIEW_OUTDATED, why))?;
         }
     }
-    if let Some((ids, _)) = reseated.map(|it| it.control_ids()) {
-        let nodes = ids.iter().map(NodeId::to_string).collect();
+    let (members, _) = reseated.as_ref().unwrap_or(&layout).control_ids();
+    if reseated.is_some() {
+        let nodes = members.iter().map(NodeId::to_string).collect();
         let first = ChangeRequest {
             changes: vec![WantedChange::Control { nodes }],
             ..ChangeRequest::default()
@@ -179,11 +181,9 @@ async fn submit(
         // The conductor's next version completes the handover. If that is late, the removal's refusal says to wait.
         let (coordinator, complete) = (&state.coordinator, moved.version + 1);
         coordinator.await_layout(complete, SEATED_WITHIN).await;
-        let (before, _) = layout.control_ids();
-        if !ids.iter().any(|it| before.contains(it)) {
-            tokio::time::sleep(AUTHORITY_FETCHED_WITHIN).await;
-        }
     }
+    let removed = layout_seats::removed(&layout, &request);
+    layout_seats::await_authority(&state, &members, (&removed, reseated.is_some())).await?;
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
     let change_layout = state.layout_changer()?;
     let nodes_out = nodes_out(&change);

@@ -2,7 +2,6 @@
 //!
 //! `plan` and `apply` take the same flags: what was previewed is what is done.
 
-mod control;
 pub(super) mod moves;
 mod paper;
 pub(super) mod table;
@@ -14,22 +13,16 @@ use crate::commands::preview::print_bound_command;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use control::{ControlConstraints, control_for, is_named};
 use moves::until_moved;
 use ringfort_admin_api::change::{
     CHECK_PENDING, ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange,
 };
-use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::effect::LAST_COPIES;
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan};
-use ringfort_admin_api::message::{GetStatus, NodeState};
 use ringfort_doctor::moves::MoveGoal;
-use std::time::Duration;
 use table::{print_layout, print_plan};
 use values::{Class, Size, Weight, Zone};
-
-/// A node that has not answered for so long does not respond.
-const SILENT_AFTER: Duration = Duration::from_secs(9);
 
 /// What to do with the layout.
 #[derive(Subcommand)]
@@ -179,77 +172,6 @@ fn without_all(name: &str) -> &str {
     name.strip_suffix("=all").unwrap_or(name)
 }
 
-/// The nodes that do not respond. One that has just joined may need a moment.
-async fn silent_nodes(client: &AdminClient, is_json: bool) -> Result<Vec<NodeState>, Failure> {
-    let request = || client.call(GetStatus {});
-    wait::until(is_json, None, request, |status| {
-        let mut silent = status.nodes;
-        silent.retain(|node| !node.is_reachable && node.watch.standing != "out");
-        match silent.first() {
-            None => Verdict::Done(silent),
-            Some(node) => Verdict::Blocked {
-                progress: Progress::new(format!("waiting for node {}", node.name)),
-                patience: SILENT_AFTER,
-                outcome: Ok(silent),
-            },
-        }
-    })
-    .await
-}
-
-/// Adds the control set that goes with a new number of replicas or new zones, unless the operator chooses one.
-async fn complete(
-    changes: &ChangeArgs,
-    request: &mut ChangeRequest,
-    client: &AdminClient,
-    is_json: bool,
-) -> Result<(), Failure> {
-    let keeps_zones = changes.zone.is_empty() && changes.used.is_empty();
-    if !changes.control.is_empty() || (changes.replicas.is_none() && keeps_zones) {
-        return Ok(());
-    }
-    let (mut layout, replicas) = (
-        client.call(GetLayout {}).await?,
-        changes.replicas.unwrap_or(0),
-    );
-    for Zone(name, zone) in &changes.zone {
-        let named = layout.nodes.iter_mut().filter(|node| is_named(node, name));
-        named.for_each(|node| node.zone.clone_from(zone));
-    }
-    if replicas == 0 && control_for(&layout, 0, &ControlConstraints::default()).is_none() {
-        return Ok(());
-    }
-    let silent = silent_nodes(client, is_json).await?;
-    let weighed = changes.weight.iter().filter(|weight| weight.1.0 > 0);
-    let used = changes.used.iter().map(|name| without_all(name));
-    let leaving = [&changes.drain, &changes.out, &changes.remove];
-    let around = ControlConstraints {
-        silent: silent.iter().map(|node| node.id.as_str()).collect(),
-        leaving: leaving.into_iter().flatten().map(String::as_str).collect(),
-        used: used
-            .chain(weighed.map(|weight| weight.0.as_str()))
-            .collect(),
-    };
-    let control = control_for(&layout, replicas, &around);
-    let size = control.as_ref().map_or(layout.control.len(), Vec::len);
-    if size < usize::from(replicas) && !silent.is_empty() {
-        let names: Vec<&str> = silent.iter().map(|node| node.name.as_str()).collect();
-        errln!(
-            "warning: the control set will have {size} nodes, because {} does not respond: enlarge it later with `ringfort layout \
-             apply --control`",
-            names.join(", ")
-        );
-    }
-    if let Some(nodes) = control {
-        let members = layout.nodes.iter().filter(|node| nodes.contains(&node.id));
-        let names = Vec::from_iter(members.map(|node| node.name.as_str())).join(", ");
-        errln!("The control set becomes {names}. To choose it yourself, add --control.");
-        // Put the control set's change first, so that it is checked against the nodes as they are now.
-        request.changes.insert(0, WantedChange::Control { nodes });
-    }
-    Ok(())
-}
-
 /// Runs the command.
 pub(crate) async fn run(command: LayoutCommand) -> Result<(), Failure> {
     match command {
@@ -285,7 +207,7 @@ async fn show(admin: &AdminArgs) -> Result<(), Failure> {
 }
 
 async fn plan(args: &PlanArgs) -> Result<(), Failure> {
-    let mut request = args.changes.request(args.rate);
+    let request = args.changes.request(args.rate);
     if let Some(paper) = &args.paper {
         if !request.changes.is_empty() {
             return Err(Failure::usage(
@@ -295,9 +217,7 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
         return paper::plan(paper, args.rate, args.admin.json);
     }
     let client = args.admin.client()?;
-    complete(&args.changes, &mut request, &client, args.admin.json).await?;
-    let body = request.clone();
-    let plan = client.call(PostLayoutPlan { body }).await?;
+    let plan = client.call(PostLayoutPlan { body: request }).await?;
     args.admin.print(&plan, |plan| {
         print_plan(plan);
         if let Some(effect) = &plan.effect {
@@ -330,7 +250,6 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         ));
     }
     let client = args.admin.client()?;
-    complete(&args.changes, &mut request, &client, args.admin.json).await?;
     let body = request.clone();
     let plan = client.call(PostLayoutPlan { body }).await;
     if args.yes {

@@ -1,4 +1,4 @@
-//! Chooses a control set, for `layout apply` and for the remedies of `doctor`.
+//! Chooses a control set, for changes of the layout and for the remedies of `doctor`.
 
 /// A node that could be a member.
 pub struct Candidate<'a> {

@@ -268,7 +268,8 @@ impl LinkInfo {
             parts.push("NOT CONFIRMED".to_owned());
         }
         if evidence.is_shared {
-            parts.push("SHARED: another bucket's objects of the same name replace these".to_owned());
+            parts
+                .push("SHARED: another bucket's objects of the same name replace these".to_owned());
         }
         let is_in_doubt = self.needs_repair()
             || evidence.is_shared

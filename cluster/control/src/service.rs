@@ -200,6 +200,10 @@ impl Service for ControlService {
                     ))
                 })
             }
+            (Request::HasAuthority(_), _) => {
+                let has_it = self.admission.iter().any(|it| it.held.get().is_some());
+                Box::pin(async move { Ok((Response::HasAuthority(has_it), Payload::new())) })
+            }
             (Request::SurveyRecovery(asked), _) if self.control.is_some() => {
                 let threads = self.threads.clone();
                 let (control, inner) = (self.control.clone(), Arc::clone(&self.inner));

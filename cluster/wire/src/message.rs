@@ -293,6 +293,8 @@ requests! {
     161 SurveyPreparation(SurveyPreparationRequest) -> Preparation;
     /// Hand over the certificate authority.
     57 FetchAuthority(FetchAuthorityRequest) -> FetchAuthorityReply;
+    /// Does this node have the certificate authority? Release 0.6.0 refuses this as unknown.
+    162 HasAuthority(HasAuthorityRequest) -> bool;
     /// Hand over the built-in encryption keys.
     90 FetchKeys(FetchKeysRequest) -> FetchKeysReply;
     /// Add built-in encryption keys.

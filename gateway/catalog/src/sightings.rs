@@ -122,14 +122,14 @@ impl Catalog {
                 && (new.objects, new.bytes) < (old.objects, old.bytes)
                 && let Some(at_ms) = self.sightings().await?.last(sighting(old))
             {
-                let seen = Times::from([(encode(&sighting(new)), at_ms)]);
+                let seen = Unsaved::from([(encode(&sighting(new)), at_ms)]);
                 self.save_times(&seen).await?;
             }
         }
         Ok(())
     }
 
-    async fn save_times(&self, seen: &Times) -> Result<(), CatalogError> {
+    async fn save_times(&self, seen: &Unsaved) -> Result<(), CatalogError> {
         let merge = |found: Option<Stored<Sightings>>| {
             let mut record = found.unwrap_or_default();
             let begins = record.value.since_ms.is_none() && self.level() >= Some(level::SIGHTINGS);

@@ -218,6 +218,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         | Request::TakeRecovery(_)
         | Request::NoteRecovery(_)
         | Request::FetchAuthority(_)
+        | Request::HasAuthority(_)
         | Request::FetchKeys(_)
         | Request::StoreKeys(_)
         | Request::Releases(_) => return Err(needs_control_service()),

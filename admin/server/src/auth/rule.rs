@@ -52,8 +52,8 @@ impl Rule {
                 match (bucket_lookup::lookup(state, subject).await?, &caller.key) {
                     (Some(bucket), Some(key)) if key.owner == bucket.owner => {
                         let facts = caller.client.facts(state, key);
-let is_for_handler = matches!(self, Self::Prefix(..));
-if is_for_handler || policy::allows(&facts, &bucket, action) {
+                        let is_for_handler = matches!(self, Self::Prefix(..));
+                        if is_for_handler || policy::allows(&facts, &bucket, action) {
                             return Ok(());
                         }
                         Err(ApiError::access_denied(format!(

@@ -139,6 +139,10 @@ impl RestoreMark {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchAuthorityRequest {}
 
+/// Does this node have the certificate authority?
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HasAuthorityRequest {}
+
 /// The answer to a FetchAuthority.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
 // Omits the key, to keep it out of logs.

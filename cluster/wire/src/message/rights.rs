@@ -47,6 +47,7 @@ impl Request {
             | Self::ClusterHealth(_)
             | Self::Releases(_)
             | Self::ControlStanding(_)
+            | Self::HasAuthority(_)
             | Self::GarbageStatus(_)
             | Self::ListJobs(_)
             | Self::ReportJobs(_)

@@ -377,6 +377,7 @@ const KINDS: [(u16, &str); 75] = [
     (160, "SurveyCopy"),
     (161, "SurveyPreparation"),
     (57, "FetchAuthority"),
+    (162, "HasAuthority"),
     (90, "FetchKeys"),
     (91, "StoreKeys"),
     (58, "ControlStanding"),

@@ -80,7 +80,10 @@ impl Objects {
     /// # Errors
     /// If the log cannot be read.
     #[boxed]
-    pub async fn lost_bodies(&self, bucket: &str) -> Result<(Vec<(String, String)>, bool), CatalogError> {
+    pub async fn lost_bodies(
+        &self,
+        bucket: &str,
+    ) -> Result<(Vec<(String, String)>, bool), CatalogError> {
         let log = DamageLog::new(self.clone(), VerificationPace::default());
         let (mut lost, mut has_suspects) = (Vec::new(), false);
         for is_accepted in [false, true] {

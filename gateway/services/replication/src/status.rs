@@ -4,9 +4,7 @@ use crate::configure::deletes_versions;
 use crate::send::run::PAUSED;
 use crate::send::transfer_queue::Tickets;
 use crate::state::check_record::CheckRecord;
-use crate::state::record::{
-    LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position,
-};
+use crate::state::record::{LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -54,7 +52,8 @@ impl Replicator {
         let surveys: Vec<_> = surveys.collect();
         let found = stream::iter(surveys).buffered(READS_AT_ONCE).boxed();
         let found: Vec<Option<SurveyedLink>> = found.try_collect().await?;
-        self.with_rivals(found.into_iter().flatten().collect()).await
+        self.with_rivals(found.into_iter().flatten().collect())
+            .await
     }
 
     /// The links of one bucket.
@@ -65,7 +64,10 @@ impl Replicator {
 
     /// Notes which of the links share their keys at the destination with another bucket.
     #[boxed]
-    async fn with_rivals(&self, links: Vec<SurveyedLink>) -> Result<Vec<LinkInfo>, ReplicationError> {
+    async fn with_rivals(
+        &self,
+        links: Vec<SurveyedLink>,
+    ) -> Result<Vec<LinkInfo>, ReplicationError> {
         let (mut names, mut judged) = (self.link_names().await?, Vec::new());
         // Sorted, so that no link has to look at all others.
         names.sort_by(|one, other| one.destination.bucket.cmp(&other.destination.bucket));

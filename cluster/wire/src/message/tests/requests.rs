@@ -243,6 +243,7 @@ impl Filling {
             Request::SurveyCopy(SurveyCopyRequest::default()),
             Request::SurveyPreparation(SurveyPreparationRequest::default()),
             Request::FetchAuthority(FetchAuthorityRequest {}),
+            Request::HasAuthority(HasAuthorityRequest {}),
             Request::FetchKeys(FetchKeysRequest {
                 unless: self.flag.then_some([7; 32]),
             }),

@@ -271,6 +271,7 @@ impl Filling {
                 admin_token_hash: self.digest(),
             }),
             Response::FetchAuthority(FetchAuthorityReply::Refused(self.text.clone())),
+            Response::HasAuthority(true),
             Response::FetchKeys(FetchKeysReply {
                 entries: vec![KeyringEntry {
                     name: self.text.clone(),
