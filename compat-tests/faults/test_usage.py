@@ -1,5 +1,6 @@
 """Who uses what: the metrics of buckets and accounts, and `ringfort du`."""
 
+import json
 import os
 import random
 import re
@@ -10,7 +11,7 @@ from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness.clients import s3_client
+from harness.clients import iam_client, s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys
 from harness.imports import running_target
 from harness.process import wait_until

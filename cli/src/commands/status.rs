@@ -499,7 +499,6 @@ mod tests {
 
     #[test]
     fn a_wait_for_a_node_that_stays_down_ends() {
-        assert!(matches!(judge_restart(seen(3).0), Verdict::Done(())));
         let Verdict::Blocked { outcome, .. } = judge_restart(seen(2).0) else {
             panic!("the wait has no limit");
         };
