@@ -7,14 +7,14 @@ use ringfort_admin_api::figures::moment;
 use ringfort_catalog::audit::{RECENT_MAX, object_name};
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
-use ringfort_wire::message::TraceQuery;
+use ringfort_wire::message::AuditQuestion;
 use std::collections::HashSet;
 use tokio::time::{Duration, Instant, sleep};
 
 /// How long the processes have to answer, and how long the feed is searched. A process needs two seconds.
 const PATIENCE: Duration = Duration::from_secs(6);
 /// The answers of all processes must fit in one message of a control node.
-const ANSWERS_BYTES_MAX: usize = 3 << 20;
+const ANSWERS_BYTES_MAX: u64 = 3 << 20;
 
 pub(crate) async fn list(
     state: AdminState,
@@ -46,25 +46,25 @@ pub(crate) async fn list(
 async fn ask_processes(catalog: &Catalog, deleted: Option<&str>) -> AuditList {
     let coordinator = catalog.coordinator();
     let (processes, _) = coordinator.process_reports().await;
-    let mut list = catalog.audit_log().list(deleted, usize::MAX);
+    let mut list = catalog.audit_log().list(deleted, u64::MAX);
     let own_name = coordinator.process_name().unwrap_or_default();
     list.silent = processes.iter().map(|it| it.name.clone()).collect();
     // Gateways can share a name, and each must answer. So an answer removes its name only once.
     list.silent.extract_if(.., |it| *it == own_name).next();
 
-    let question = serde_json::json!([deleted, ANSWERS_BYTES_MAX / processes.len().max(1)]);
-    let watch = hex::encode(coordinator.environment().random_id());
-    let query = TraceQuery::asking(watch, question.to_string());
+    let question = AuditQuestion {
+        id: coordinator.environment().random_id(),
+        deleted: deleted.map(str::to_owned),
+        bytes_max: ANSWERS_BYTES_MAX / processes.len().max(1) as u64,
+    };
     let deadline = Instant::now() + PATIENCE;
     while !list.silent.is_empty() && Instant::now() < deadline {
-        for reply in coordinator.read_trace(query.clone()).await.requests {
-            // An answer that cannot be read leaves its process among the silent ones.
-            if let Ok(answer) = serde_json::from_str::<AuditList>(&reply.cause)
-                && reply.gateway != own_name
-            {
-                list.silent.extract_if(.., |it| *it == reply.gateway).next();
-                list.since_ms = list.since_ms.max(answer.since_ms);
-                list.entries.extend(answer.entries);
+        let replies = coordinator.ask_boards(|_| question.clone()).await;
+        for answer in replies.into_iter().filter_map(|it| it.1).flatten() {
+            if answer.process != own_name {
+                list.silent.extract_if(.., |it| *it == answer.process).next();
+                list.since_ms = list.since_ms.max(answer.list.since_ms);
+                list.entries.extend(answer.list.entries);
             }
         }
         sleep(Duration::from_millis(200)).await;

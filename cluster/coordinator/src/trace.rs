@@ -13,13 +13,9 @@ use ringfort_wire::message::{
 use ringfort_wire::task::boxed;
 use ringfort_wire::trace::TraceBoard;
 use std::mem::take;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
-
-/// Returns this process's answer to a [question](TraceQuery::asking), if it understands it.
-type Answerer = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Collects this process's traced requests until they are reported.
 #[derive(Default)]
@@ -27,7 +23,6 @@ pub struct Tracer {
     /// The number of reporting rounds so far, about one per second. Requests use it as a cheap clock.
     pub round: AtomicU32,
     pub is_watched: AtomicBool,
-    pub answerer: OnceLock<Answerer>,
     /// The number of requests of each severity in the current round.
     counts: [AtomicU32; 3],
     unsent: Mutex<ReportTraceRequest>,
@@ -62,18 +57,6 @@ impl Tracer {
             page.add(query, request, seen);
         }
         unsent.kept.extend(kept.map(|it| (it, request.clone())));
-    }
-
-    /// The page with which a new watch begins. It is empty, unless the watch is a question.
-    fn first_page(&self, query: &TraceQuery, process: &str) -> TracePage {
-        let answer = query.question().and_then(|it| self.answerer.get()?(it));
-        let mut page = TracePage::default();
-        page.requests.extend(answer.map(|cause| TracedRequest {
-            gateway: process.to_owned(),
-            cause,
-            ..TracedRequest::default()
-        }));
-        page
     }
 }
 
@@ -139,9 +122,7 @@ impl Coordinator {
                 let mut earlier = take(pages);
                 for (query, _) in &routes {
                     let begun = earlier.iter_mut().find(|it| it.0 == *query);
-                    let begun = begun.map(|it| take(&mut it.1));
-                    let mut page =
-                        begun.unwrap_or_else(|| tracer.first_page(query, &report.gateway));
+                    let mut page = begun.map(|it| take(&mut it.1)).unwrap_or_default();
                     let lost = lost.iter().find(|it| it.0 == *query);
                     page.dropped += lost.map_or(0, |it| it.1);
                     page.gateways.insert(report.gateway.clone());
@@ -149,8 +130,7 @@ impl Coordinator {
                 }
             }
 
-            let is_traced = routes.iter().any(|it| it.0.question().is_none());
-            tracer.is_watched.store(is_traced, Relaxed);
+            tracer.is_watched.store(!routes.is_empty(), Relaxed);
             ringfort_jobs::report::pass_finished();
             pulse.wait(Duration::from_secs(1)).await;
         }
@@ -190,7 +170,8 @@ impl Coordinator {
         page
     }
 
-    async fn ask_boards<C: Call>(
+    /// Sends each control node a request, and waits briefly for the replies.
+    pub async fn ask_boards<C: Call>(
         &self,
         mut request: impl FnMut(NodeId) -> C,
     ) -> Vec<(NodeId, Option<C::Reply>)> {

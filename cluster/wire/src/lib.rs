@@ -1,5 +1,6 @@
 //! The messages Ringfort processes exchange, and their encoding.
 
+pub mod audit;
 pub mod authority;
 pub mod blocking;
 pub mod buffers;

@@ -331,6 +331,10 @@ requests! {
     170 ReportTrace(ReportTraceRequest) -> Vec<TraceQuery>;
     /// Read traced requests.
     171 ReadTrace(TraceQuery) -> TracePage;
+    /// Post a question about the audit log, and take its answers. Release 0.6.0 refuses this and the next as unknown.
+    172 AskAudit(AuditQuestion) -> Vec<AuditAnswer>;
+    /// Take a process's answer, and say which questions are open.
+    173 AnswerAudit(Option<AuditAnswer>) -> Vec<AuditQuestion>;
     /// Is there work in any change feed?
     130 SurveyFeeds(SurveyFeedsRequest) -> SurveyFeedsReply;
     /// List the keys of a bucket that have unpublished events.

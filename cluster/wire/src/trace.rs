@@ -13,27 +13,8 @@ const WATCHES_MAX: usize = 8;
 const PAGE_MAX: usize = 500;
 /// How many requests of each severity a board keeps.
 const KEPT_MAX: usize = 2_000;
-/// The `by` of a [question](TraceQuery::asking).
-const QUESTION: &str = "question";
 
 impl TraceQuery {
-    /// A watch that puts a question to every process, because nobody can call a gateway. Each answers once, with a request whose
-    /// `cause` is the answer. Release 0.6.0 passes both on, and finds no request with such an id.
-    pub fn asking(watch: String, question: String) -> Self {
-        Self {
-            watch: Some(watch),
-            id: Some(question),
-            by: Some(QUESTION.to_owned()),
-            ..Self::default()
-        }
-    }
-
-    /// What it asks, if it is no trace.
-    pub fn question(&self) -> Option<&str> {
-        let is_question = self.by.as_deref() == Some(QUESTION);
-        self.id.as_deref().filter(|_| is_question)
-    }
-
     fn matches(&self, request: &TracedRequest) -> bool {
         let TracedRequest { caller, client, .. } = request;
         let account = || caller.split('/').next().unwrap_or_default();
@@ -163,16 +144,13 @@ impl TraceBoard {
     /// Searches the kept requests, or starts or continues a watch.
     pub fn read(&mut self, query: &TraceQuery, now: Instant) -> TracePage {
         let mut page = TracePage::default();
-        // Questions and traces have separate limits, so that neither crowds out the other.
-        let kinds = self.watches.iter().map(|it| it.0.question().is_some());
-        let rivals = kinds.filter(|it| *it == query.question().is_some()).count();
         if query.watch.is_none() {
             for request in self.kept.iter().flatten() {
                 page.add(query, request, &TraceTotals::default());
             }
         } else if let Some(watch) = self.watches.iter_mut().find(|it| it.0 == *query) {
             (page, watch.2) = (std::mem::take(&mut watch.1), now);
-        } else if rivals < WATCHES_MAX {
+        } else if self.watches.len() < WATCHES_MAX {
             self.watches.push((query.clone(), page.clone(), now));
         } else {
             let warning = format!("{WATCHES_MAX} other traces are running: end one of them");
@@ -252,8 +230,6 @@ mod tests {
                 number < WATCHES_MAX
             );
         }
-        let question = TraceQuery::asking("0".to_owned(), "[]".to_owned());
-        assert!(board.read(&question, now).warnings.is_empty());
         let mut report = ReportTraceRequest::default();
         report.kept.push((Severity::Failed, request(0, 503)));
         report

@@ -4,11 +4,14 @@
 //! What somebody chose is written as a string value, which the log's form quotes.
 
 use parking_lot::Mutex;
+use ringfort_coordinator::Coordinator;
 use ringfort_wire::environment::Environment;
-use ringfort_wire::message::{AuditEntry, AuditList};
+use ringfort_wire::message::{AuditAnswer, AuditEntry, AuditList};
+use ringfort_wire::{link::Pulse, task::boxed};
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use tokio::time::{Duration, timeout};
 
 /// How many characters of an unchecked text from a client are written to the log.
 const EXCERPT_CHARS: usize = 256;
@@ -148,7 +151,7 @@ impl AuditLog {
 
     /// The latest changes or, with `deleted`, the deletions of the objects whose `BUCKET/KEY` begins so. A list that would outgrow
     /// `bytes_max` of JSON reaches less far back.
-    pub fn list(&self, deleted: Option<&str>, bytes_max: usize) -> AuditList {
+    pub fn list(&self, deleted: Option<&str>, bytes_max: u64) -> AuditList {
         let recent = deleted.map_or(&self.changes, |_| &self.deletions).lock();
         let start = shortened(deleted.unwrap_or_default());
         let bucket = start.split_once('/').map(|(bucket, _)| bucket);
@@ -157,7 +160,7 @@ impl AuditLog {
         let (mut list, mut bytes) = (AuditList::default(), 0);
         list.since_ms = recent.since_ms;
         for entry in recent.entries.iter().filter(is_wanted) {
-            bytes += serde_json::json!(entry).to_string().len();
+            bytes += serde_json::json!(entry).to_string().len() as u64;
             if bytes > bytes_max || list.entries.len() == RECENT_MAX {
                 list.since_ms = entry.at_ms;
                 break;
@@ -167,10 +170,35 @@ impl AuditLog {
         list
     }
 
-    /// Answers another process. The question holds the arguments of [`AuditLog::list`]; both are JSON.
-    pub fn answer(&self, question: &str) -> Option<String> {
-        let (deleted, bytes_max): (Option<String>, _) = serde_json::from_str(question).ok()?;
-        serde_json::to_string(&self.list(deleted.as_deref(), bytes_max)).ok()
+    /// Answers the questions that other processes post at the control nodes. Never returns.
+    #[boxed]
+    pub async fn keep_answering(self, coordinator: Coordinator) {
+        let pulse = Pulse::new(self.environment.now_ms());
+        let (mut turn, mut answered, mut answer) = (0, Vec::new(), None);
+        loop {
+            if answer.is_none() {
+                pulse.wait(Duration::from_secs(1)).await;
+            }
+            let boards = coordinator.layout().map(|it| it.control_ids().0);
+            let Some(board) = boards.map(|it| it[turn % it.len()]) else {
+                continue;
+            };
+            // Every board has every question, so one is enough. A failure shows in the asker's list of silent processes.
+            let call = coordinator.ask_node(board, answer.take());
+            let Ok(Ok(open)) = timeout(Duration::from_secs(2), call).await else {
+                turn += 1;
+                continue;
+            };
+            answered.retain(|id| open.iter().any(|it| it.id == *id));
+            if let Some(it) = open.iter().find(|it| !answered.contains(&it.id)) {
+                answered.push(it.id);
+                answer = Some(AuditAnswer {
+                    question: it.id,
+                    process: coordinator.process_name().unwrap_or_default(),
+                    list: self.list(it.deleted.as_deref(), it.bytes_max),
+                });
+            }
+        }
     }
 }
 
@@ -220,11 +248,11 @@ mod tests {
             });
         }
         assert_eq!(
-            names(&log.list(Some("b/a"), usize::MAX)),
+            names(&log.list(Some("b/a"), u64::MAX)),
             ["b", "b/a/1", "b/a?versionId=1"]
         );
-        assert_eq!(log.list(Some(&long), usize::MAX).entries.len(), 2);
-        assert_eq!(names(&log.list(None, usize::MAX)), ["b", "b"]);
+        assert_eq!(log.list(Some(&long), u64::MAX).entries.len(), 2);
+        assert_eq!(names(&log.list(None, u64::MAX)), ["b", "b"]);
     }
 
     #[test]
@@ -236,10 +264,10 @@ mod tests {
             let list = log.list(Some(start), bytes_max);
             (list.entries.len(), list.since_ms > 0)
         };
-        assert_eq!(reach("b/0/", usize::MAX), (1, false));
+        assert_eq!(reach("b/0/", u64::MAX), (1, false));
         assert_eq!(reach("b/0/", 10), (0, true));
-        assert_eq!(reach("b/", usize::MAX), (RECENT_MAX, true));
+        assert_eq!(reach("b/", u64::MAX), (RECENT_MAX, true));
         delete(&log, "b/one more");
-        assert_eq!(reach("b/0/", usize::MAX), (0, true));
+        assert_eq!(reach("b/0/", u64::MAX), (0, true));
     }
 }

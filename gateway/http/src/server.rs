@@ -156,11 +156,11 @@ impl Gateway {
             catalog.clone().keep_saving_sightings()
         });
         let audit_log = self.catalog().audit_log().clone();
-        let answerer = &self.coordinator().tracer().answerer;
-        answerer.get_or_init(|| Box::new(move |question| audit_log.answer(question)));
         let coordinator = Coordinator::clone(self.coordinator());
         jobs.spawn("trace", shutdown, move || {
-            coordinator.clone().report_traces()
+            let answers = audit_log.clone().keep_answering(coordinator.clone());
+            let traces = coordinator.clone().report_traces();
+            async { futures_util::future::join(traces, answers).await.0 }
         });
         jobs.spawn("record-damage", shutdown, move || {
             damage.clone().record_damage()

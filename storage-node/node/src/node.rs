@@ -38,7 +38,7 @@ use ringfort_wire::message::{
     ReportJobsRequest, ReportTrafficRequest, Request, StartScrubReply, StartScrubRequest,
     TrafficHistory,
 };
-use ringfort_wire::trace::TraceBoard;
+use ringfort_wire::{audit::AuditBoard, trace::TraceBoard};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -150,6 +150,7 @@ struct Inner {
     scrub_ordered: Notify,
     traffic: Arc<Mutex<TrafficHistory>>,
     traces: Mutex<TraceBoard>,
+    audit: Mutex<AuditBoard>,
     garbage: Mutex<GarbageTotals>,
     gateway_reports: GatewayReports,
     started: Instant,
@@ -216,6 +217,7 @@ impl Node {
                 scrub_ordered: Notify::new(),
                 traffic: Arc::default(),
                 traces: Mutex::default(),
+                audit: Mutex::default(),
                 garbage: Mutex::default(),
                 gateway_reports: GatewayReports::default(),
                 started: Instant::now(),
@@ -375,6 +377,10 @@ impl Node {
 
     pub(crate) fn traces(&self) -> &Mutex<TraceBoard> {
         &self.inner.traces
+    }
+
+    pub(crate) fn audit(&self) -> &Mutex<AuditBoard> {
+        &self.inner.audit
     }
 
     pub(crate) fn coordinator(&self) -> Option<&Arc<Coordinator>> {

@@ -194,6 +194,10 @@ async fn answer(node: &Node, peer: &Peer, request: Request, data: Payload) -> An
         Request::ReadTrace(it) => {
             Response::ReadTrace(node.traces().lock().read(&it, Instant::now()))
         }
+        Request::AskAudit(it) => Response::AskAudit(node.audit().lock().ask(it, Instant::now())),
+        Request::AnswerAudit(it) => {
+            Response::AnswerAudit(node.audit().lock().answer(it, Instant::now()))
+        }
         Request::SyncStatus(_) => Response::SyncStatus(sync_status(node)),
         Request::ScrubStatus(_) => Response::ScrubStatus(scrub_status(node)),
         Request::RepairStatus(_) => Response::RepairStatus(health::repair_status(node)),

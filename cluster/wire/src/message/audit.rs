@@ -1,7 +1,26 @@
-//! What processes remember of their audit logs, as they answer a question and as the admin API shows it. It travels as JSON.
+//! What processes remember of their audit logs, as they answer a question and as the admin API shows it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+/// Puts a question to every process, and collects the answers that have come since the last request with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditQuestion {
+    pub id: [u8; 16],
+    /// Asks for the deletions of the objects whose `BUCKET/KEY` begins so, instead of changes.
+    pub deleted: Option<String>,
+    /// How large one answer may be.
+    pub bytes_max: u64,
+}
+
+/// What one process remembers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditAnswer {
+    /// The id of the question.
+    pub question: [u8; 16],
+    pub process: String,
+    pub list: AuditList,
+}
 
 /// Recent changes, or recent deletions of objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -60,6 +60,8 @@ impl Request {
             | Self::ReadTraffic(_)
             | Self::ReportTrace(_)
             | Self::ReadTrace(_)
+            | Self::AskAudit(_)
+            | Self::AnswerAudit(_)
             | Self::SurveyFeeds(_)
             | Self::ListOutboxes(_)
             | Self::StartRepair(_)

@@ -399,6 +399,8 @@ const KINDS: [(u16, &str); 75] = [
     (121, "ReadTraffic"),
     (170, "ReportTrace"),
     (171, "ReadTrace"),
+    (172, "AskAudit"),
+    (173, "AnswerAudit"),
     (130, "SurveyFeeds"),
     (131, "ListOutboxes"),
 ];

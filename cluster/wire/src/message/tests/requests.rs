@@ -309,6 +309,8 @@ impl Filling {
                 pages: vec![Default::default()],
             }),
             Request::ReadTrace(TraceQuery::default()),
+            Request::AskAudit(AuditQuestion::default()),
+            Request::AnswerAudit(Some(AuditAnswer::default())),
             Request::SurveyFeeds(SurveyFeedsRequest {
                 layout_version: self.number,
                 marks: vec![(DiskId(self.id), self.change_mark())],

@@ -351,6 +351,8 @@ impl Filling {
             )),
             Response::ReportTrace(vec![TraceQuery::default()]),
             Response::ReadTrace(TracePage::default()),
+            Response::AskAudit(vec![AuditAnswer::default()]),
+            Response::AnswerAudit(vec![AuditQuestion::default()]),
             Response::SurveyFeeds(SurveyFeedsReply {
                 disks: vec![DiskFeeds {
                     disk: DiskId(self.id),
