@@ -62,7 +62,9 @@ async fn ask_processes(catalog: &Catalog, deleted: Option<&str>) -> AuditList {
         let replies = coordinator.ask_boards(|_| question.clone()).await;
         for answer in replies.into_iter().filter_map(|it| it.1).flatten() {
             if answer.process != own_name {
-                list.silent.extract_if(.., |it| *it == answer.process).next();
+                list.silent
+                    .extract_if(.., |it| *it == answer.process)
+                    .next();
                 list.since_ms = list.since_ms.max(answer.list.since_ms);
                 list.entries.extend(answer.list.entries);
             }

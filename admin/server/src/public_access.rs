@@ -8,12 +8,9 @@ use crate::caller::{Caller, token_key};
 use ringfort_access::authorization::{Permission, granted, is_restricted};
 use ringfort_admin_api::policy::{PublicAccess, PublicRule};
 use ringfort_catalog::Bucket;
-use ringfort_policy::{Audience, Context, Effect, Mismatch, Request, ResourceType, Statement};
-use serde_json::Value;
+use ringfort_policy::{Audience, Context, Effect, Mismatch, Request, Resources, Statement};
 
 const ARN: &str = "arn:aws:s3:::";
-/// How the resource of a rule for a `NotResource` begins.
-const NEGATED: &str = "anything but ";
 const VERBS: [(&str, &str); 4] = [
     ("GetObject", "download"),
     ("ListBucket", "list"),
@@ -25,35 +22,39 @@ const FIXED_KEYS: [&str; 3] = ["aws:principal", "aws:userid", "aws:username"];
 const RESTRICTED: &str = "The public access block restricts a public policy (RestrictPublicBuckets), so only the bucket's account has access.";
 
 pub(crate) fn describe(state: &AdminState, caller: &Caller, bucket: &Bucket) -> PublicAccess {
+    let arn = format!("{ARN}{}", bucket.name.as_str());
     let by_acl = granted(bucket, &bucket.sharing.list, false, None);
-    let mut rules = Vec::from(["", "/*"].map(|objects| PublicRule {
-        resource: format!("{ARN}{}{objects}", bucket.name.as_str()),
-        actions: by_acl.iter().map(|it| (*it).to_owned()).collect(),
-        ..PublicRule::default()
-    }));
+    let is_granted = |it: &Permission| by_acl.contains(&it.name());
+    let both = ["", "/*"].map(|objects| Resources::parse(&format!("{arn}{objects}")));
+    let of_acl = |resources| (rule_for(&resources, &arn, is_granted), resources);
+    let mut rules = Vec::from_iter(both.into_iter().flatten().map(of_acl));
     if let Some(stored) = &bucket.policy {
         let anybody = token_key(None);
         let mut facts = caller.client.facts(state, &anybody);
         facts.requester = None;
-        let document: Value = serde_json::from_str(&stored.text).unwrap_or_default();
-        let written = listed(&document["Statement"]);
-        for (index, both) in stored.rules.statements.iter().zip(written).enumerate() {
-            rules.extend(rules_of(index, both, &facts.context(bucket)));
+        let context = facts.context(bucket);
+        for (index, statement) in stored.rules.statements.iter().enumerate() {
+            for resources in statement.anonymous_resources() {
+                let rule = rule_of((index, statement), &resources, &arn, &context);
+                rules.push((rule, resources));
+            }
         }
     }
 
     let is_shut = is_restricted(bucket);
-    let mut denials = Vec::from_iter(rules.extract_if(.., |it| it.is_denial));
-    for grant in &mut rules {
-        grant.actions.retain(|it| fits(it, &grant.resource));
-        for denial in denials.iter().filter(|it| covers(it, &grant.resource)) {
-            grant.actions.retain(|it| !denial.actions.contains(it));
+    let denials = Vec::from_iter(rules.extract_if(.., |it| it.0.is_denial));
+    for (grant, resources) in &mut rules {
+        for (denial, denied) in &denials {
+            let is_certain = denial.conditions.is_empty() && denied.includes(resources);
+            (grant.actions).retain(|it| !is_certain || !denial.actions.contains(it));
         }
     }
+    let [mut rules, mut denials] =
+        [rules, denials].map(|it| Vec::from_iter(it.into_iter().map(|it| it.0)));
     rules.retain(|it| !it.actions.is_empty() && !is_shut);
     let is_granted = |action: &String| rules.iter().any(|it| it.actions.contains(action));
     denials.retain_mut(|it| {
-        (it.actions).retain(|action| is_granted(action) && fits(action, &it.resource));
+        it.actions.retain(is_granted);
         !it.actions.is_empty()
     });
 
@@ -72,21 +73,17 @@ pub(crate) fn describe(state: &AdminState, caller: &Caller, bucket: &Bucket) -> 
     }
 }
 
-/// One rule for each resource of a statement, or one for its whole `NotResource`.
-fn rules_of(index: usize, both: (&Statement, &Value), context: &Context) -> Vec<PublicRule> {
-    let (statement, written) = both;
-    let mut resources = texts(&written["Resource"]);
-    // A request without a signature has no user name, so such a pattern matches nothing.
-    resources.retain(|it| !it.contains("${aws:username}"));
-    if let Some(excepted) = written.get("NotResource") {
-        resources = vec![NEGATED.to_owned() + &texts(excepted).join(" and ")];
-    }
-
-    // A pattern matches its own text, unless it is negated or has variables. Then no condition counts as decided.
-    let resource = resources.first().map_or("", String::as_str);
-    let is_plain = !resource.starts_with(NEGATED) && !resource.contains("${");
+/// What a statement does for some of its resources. `bucket` is an ARN.
+fn rule_of(
+    (index, statement): (usize, &Statement),
+    resources: &Resources,
+    bucket: &str,
+    context: &Context,
+) -> PublicRule {
+    // The evaluator is asked about the pattern's own text. If that may not match, no condition counts as decided.
+    let (resource, is_plain) = (&resources.to_string(), resources.is_plain());
     let varies = |key: &str| !is_plain || !FIXED_KEYS.iter().any(|it| key.starts_with(it));
-    let applies = |permission: &&Permission| {
+    let applies = |permission: &Permission| {
         let asked = Request {
             caller: None,
             action: &format!("s3:{}", permission.name()),
@@ -97,49 +94,28 @@ fn rules_of(index: usize, both: (&Statement, &Value), context: &Context) -> Vec<
             && (matches!(statement.test(&asked), Ok(_) | Err(Mismatch::Resource))
                 || !statement.depends_on(&asked, &varies).is_empty())
     };
-    let permissions = Vec::from_iter(Permission::ALL.iter().filter(applies));
-
-    let mut conditions = Vec::new();
-    for (operator, keys) in written["Condition"].as_object().into_iter().flatten() {
-        let keys = keys.as_object().into_iter().flatten();
-        for (key, values) in keys.filter(|(key, _)| varies(&key.to_lowercase())) {
-            conditions.push(format!("{key} {operator} {}", texts(values).join(", ")));
-        }
-    }
-    let rule = |resource| PublicRule {
+    let conditions = statement.conditions().filter(|(key, _)| varies(key));
+    PublicRule {
         statement: Some(index),
         is_denial: statement.effect == Effect::Deny,
-        actions: permissions.iter().map(|it| it.name().to_owned()).collect(),
-        resource,
-        conditions: conditions.clone(),
-        sentence: String::new(),
-    };
-    resources.iter().cloned().map(rule).collect()
-}
-
-fn listed(value: &Value) -> &[Value] {
-    (value.as_array()).map_or(std::slice::from_ref(value), Vec::as_slice)
-}
-
-fn texts(value: &Value) -> Vec<String> {
-    let text = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
-    listed(value).iter().map(text).collect()
-}
-
-/// Whether a request for this action can name such a resource.
-fn fits(action: &str, resource: &str) -> bool {
-    match Permission::find(&format!("s3:{action}")).map(Permission::resource) {
-        _ if resource.starts_with(NEGATED) => true,
-        Some(ResourceType::Object) => resource.contains(['/', '*']),
-        _ => !resource.contains('/'),
+        conditions: conditions.map(|(_, it)| it.to_owned()).collect(),
+        ..rule_for(resources, bucket, applies)
     }
 }
 
-/// Whether a denial applies to every request for this resource.
-fn covers(denial: &PublicRule, resource: &str) -> bool {
-    let stem = (denial.resource.strip_suffix('*')).filter(|it| !it.starts_with(NEGATED));
-    denial.conditions.is_empty()
-        && (denial.resource == resource || stem.is_some_and(|it| resource.starts_with(it)))
+/// A grant of the permissions that apply, and whose requests can name these resources.
+fn rule_for(
+    resources: &Resources,
+    bucket: &str,
+    applies: impl Fn(&Permission) -> bool,
+) -> PublicRule {
+    let all = Permission::ALL.iter();
+    let named = all.filter(|it| resources.may_name(it.resource(), bucket) && applies(it));
+    PublicRule {
+        actions: named.map(|it| it.name().to_owned()).collect(),
+        resource: resources.to_string(),
+        ..PublicRule::default()
+    }
 }
 
 fn in_words(rule: PublicRule) -> PublicRule {

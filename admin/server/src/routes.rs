@@ -1,7 +1,7 @@
 //! Every route of the admin API, and who may call it. A handler names its endpoint, and so its method and path, in its arguments.
 
 use crate::auth::rule::Rule::{
-    AccountInPath, Bucket, BucketAdmin, Operator, Or, Prefix, OwnAccount, Public, SignedIn,
+    AccountInPath, Bucket, BucketAdmin, Operator, Or, OwnAccount, Prefix, Public, SignedIn,
 };
 use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};

@@ -23,6 +23,8 @@ pub(crate) struct Condition {
     /// In lower case.
     pub(crate) key: String,
     pub(crate) values: Vec<Template>,
+    /// Its key, operator and values, as they were written.
+    pub(crate) written: String,
     /// Those values that are ranges of addresses. If the operator tests addresses, all are.
     pub(crate) networks: Vec<Network>,
 }

@@ -154,7 +154,7 @@ fn may_match_any(resource: &Template, kind: ResourceType) -> bool {
     has_shape && !path.starts_with('/') && bucket.chars().all(is_in_names)
 }
 
-fn may_match_bucket(resource: &Template, bucket: &str) -> bool {
+pub(crate) fn may_match_bucket(resource: &Template, bucket: &str) -> bool {
     let widen = |part: &Part| match part {
         Part::Variable { .. } => Part::Many,
         other => other.clone(),
@@ -166,7 +166,7 @@ fn may_match_bucket(resource: &Template, bucket: &str) -> bool {
 }
 
 /// The parser has checked that the resource begins like the bucket's ARN. An object's ARN adds a slash and a key.
-fn may_match_object(resource: &Template, bucket: &str) -> bool {
+pub(crate) fn may_match_object(resource: &Template, bucket: &str) -> bool {
     let parts = resource.parts();
     parts.len() > bucket.len() + 1
         || parts

@@ -20,6 +20,7 @@ mod policy;
 mod principal;
 mod public;
 mod read;
+mod resources;
 
 pub use binding::{Bindings, PrincipalName};
 pub use context::Context;
@@ -34,6 +35,7 @@ pub use permission::{AccessLevel, Audience, KeyGroup, Permission};
 pub use policy::{Effect, Grant, Mismatch, Policy, Request, Statement, Verdict};
 pub use principal::{Caller, Who, account_id};
 pub use read::POLICY_BYTES_MAX;
+pub use resources::Resources;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;

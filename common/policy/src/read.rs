@@ -355,7 +355,9 @@ impl Reader<'_> {
                 }
                 let values = self.each(&key.value, |at, text| self.value(found, at, text))?;
                 let network = |it: &Template| it.text(&Context::default())?.parse().ok();
+                let listed = Vec::from_iter(texts(&key.value)?.into_iter().map(|it| it.1));
                 conditions.push(Condition {
+                    written: format!("{} {} {}", key.name, operator.name, listed.join(", ")),
                     operator: found,
                     name: operator.name.clone(),
                     key: name,
