@@ -180,7 +180,7 @@ impl AuditLog {
                 pulse.wait(Duration::from_secs(1)).await;
             }
             let boards = coordinator.layout().map(|it| it.control_ids().0);
-            let Some(board) = boards.map(|it| it[turn % it.len()]) else {
+            let Some(board) = boards.and_then(|it| it.get(turn % it.len().max(1)).copied()) else {
                 continue;
             };
             // Every board has every question, so one is enough. A failure shows in the asker's list of silent processes.

@@ -308,7 +308,7 @@ mod tests {
         let last = started(&node, &[OFF]);
         assert!(!encrypts(&last).await && !encrypts(&bare).await);
         assert!(encrypts(&first).await);
-        let audited = last.audit_log().list(None, usize::MAX).entries;
+        let audited = last.audit_log().list(None, u64::MAX).entries;
         let audited = Vec::from_iter(audited.iter().map(|it| (&*it.what, &*it.value)));
         assert_eq!(audited, [OFF]);
     }

@@ -200,7 +200,7 @@ fn a_check_that_follows_changes_no_rights_and_fills_no_log() {
         here.sync().await;
         let state = async |site: &Site| {
             let catalog = site.catalog();
-            let logged = catalog.audit_log().list(None, usize::MAX).entries.len();
+            let logged = catalog.audit_log().list(None, u64::MAX).entries.len();
             (catalog.rights_digest().await.unwrap(), logged)
         };
         let before = (state(&here).await, state(&there).await);
