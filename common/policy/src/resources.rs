@@ -94,7 +94,6 @@ impl fmt::Display for Resources {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
 
@@ -109,8 +108,9 @@ mod tests {
             ("b/?", "b/*", false),
             ("b/\0", "b/*", false),
         ] {
-            let [one, other] = [outer, inner].map(|it| Resources::parse(it).unwrap());
-            assert_eq!(one.includes(&other), expected, "{outer} {inner}");
+            let [one, other] = [outer, inner].map(Resources::parse);
+            let found = one.zip(other).map(|(one, other)| one.includes(&other));
+            assert_eq!(found, Some(expected), "{outer} {inner}");
         }
     }
 }
