@@ -15,6 +15,7 @@ from harness import release
 from harness.clients import s3_client
 from harness.cluster import Cluster, Keys
 from harness.process import wait_until
+from harness.sites import pair
 from harness.store import Store
 
 pytestmark = [pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own"), pytest.mark.timeout(600)]
@@ -210,6 +211,66 @@ def test_a_set_up_file_revives_a_key_only_by_a_command_or_with_a_new_secret(stor
         store.ringfort("key", name, name)
     store.restart("--setup", setup_file(tmp_path, **dict.fromkeys(names, NEW)))
     assert all(store.accepts(name, NEW) for name in names)
+
+
+@pytest.fixture
+def other(tmp_path):
+    (tmp_path / "other").mkdir()
+    store = Restarted(tmp_path / "other")
+    yield store
+    store.process.terminate()
+
+
+@pytest.mark.parametrize("way", ["failover", "promote", "unpair"])
+def test_a_former_follower_revives_nothing_that_its_leader_has_revoked(store, other, tmp_path, way):
+    """The follower has seen the file, but not its later key `unseen`, which is gone before the pairing."""
+    other.restart("--setup", setup_file(tmp_path))
+    file = setup_file(tmp_path, unseen=OLD, rotate=OLD, delete=OLD)
+    store.restart("--setup", file)
+    store.s3().create_bucket(Bucket="data")
+    store.ringfort("key", "delete", "unseen")
+    pair(store, other, "--existing", "remove")
+    store.ringfort("site", "sync")
+    for name in ("rotate", "delete"):
+        assert other.accepts(name, OLD)
+        store.ringfort("key", name, name)
+    store.ringfort("site", "sync")
+    match way:
+        case "failover":
+            store.ringfort("replication", "failover", "--all")
+        case "promote":
+            store.stop()
+            other.ringfort("replication", "promote", "--all")
+        case "unpair":
+            other.ringfort("site", "delete", "--yes")
+
+    other.restart("--setup", file)
+    assert not any(other.accepts(name, OLD) for name in ("unseen", "rotate", "delete"))
+    assert f"ringfort apply {file}" in other.finding("stale-secret")
+    other.restart("--setup", setup_file(tmp_path, rotate=NEW))
+    assert other.accepts("rotate", NEW)
+
+
+def test_a_backup_revives_nothing_in_its_own_store_or_by_a_start_of_another(store, other, tmp_path):
+    file, backup = setup_file(tmp_path, rotate=OLD, delete=OLD), tmp_path / "backup"
+    store.restart("--setup", file)
+    store.ringfort("key", "rotate", "rotate")
+    store.ringfort("user", "create", "leaver")
+    store.ringfort("backup", "create", "--unsealed", "--output", backup)
+    store.ringfort("key", "delete", "delete")
+    store.ringfort("user", "delete", "leaver", "--yes")
+
+    load = ("backup", "restore", backup, "--buckets-and-keys")
+    problems = store.ringfort(*load, codes=(1,))["problems"]
+    assert [it.partition(":")[0] for it in problems] == ["identity/root/user/leaver", "key/delete"]
+    assert not store.accepts("delete", OLD)
+    assert [it["name"] for it in store.ringfort("user", "list")] == ["shop"]
+
+    other.restart()
+    assert other.ringfort(*load)["problems"] == []
+    other.restart("--setup", file)
+    assert other.accepts("delete", OLD) and not other.accepts("rotate", OLD)
+    other.finding("stale-secret")
 
 
 def test_the_shells_aws_key_is_not_adopted(store):

@@ -2,21 +2,30 @@
 //!
 //! Each known secret has an empty register, named by a keyed hash. A secret becomes known before it is replaced or revoked, and
 //! when a start applies it, finds it in force, or refuses it. Commands may set a known secret again. A start may not.
+//!
+//! The register of a revoked secret has a suffix, and the load of a backup skips only those. A removed user, group, role or
+//! policy counts as a revoked secret too: its id stands for the key's, and the name of its register for the secret.
 
-use crate::access_keys::register_name;
-use crate::record::{KeyRecord, Stored};
-use crate::registers::{READS_AT_ONCE, Update};
+use crate::access_keys::{self, register_name};
+use crate::identities::Entity;
+use crate::record::{self, KeyRecord, Stored};
+use crate::registers::{READS_AT_ONCE, Update, unless_lost};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::WriteError;
 use ringfort_ring::level;
+use ringfort_types::extensions::encode;
 use ringfort_wire::task::boxed;
 
 pub(super) const PREFIX: &str = "known-secret/";
 
 /// In the place of a key's id, this marks a source whose secrets have all been looked at once. No key has this id.
 const SOURCE: &str = "";
+/// Written again whenever the store takes over keys from another, which may have revoked secrets that this one has never seen.
+const INHERITED: &str = "known-secret/inherited";
+/// Ends the register of a secret that was replaced or revoked.
+const REVOKED: &str = "-revoked";
 
 /// A secret that a variable or a set-up file gives to an access key.
 #[derive(Clone)]
@@ -56,6 +65,9 @@ impl Catalog {
         offers: &[OfferedSecret],
         is_source_newer: bool,
     ) -> Result<Vec<OfferedSecret>, CatalogError> {
+        // A look from before the last inheritance does not count.
+        let inherited = self.registers.read::<Stored<()>>(INHERITED).await?.version;
+        let source = &format!("{} {source}", hex::encode(encode(&inherited)));
         let can_tell = is_source_newer
             || self.is_known(SOURCE, source).await?
             || self.knows_all_secrets().await?;
@@ -74,6 +86,30 @@ impl Catalog {
             .await?;
         self.remember(SOURCE, source).await?;
         Ok(refused.into_iter().flatten().collect())
+    }
+
+    /// Call this before the store takes over from a leader, or loads a backup. The next look at any source then counts as the first.
+    ///
+    /// # Errors
+    /// If the register could not be changed.
+    #[boxed]
+    pub async fn note_inherited_keys(&self) -> Result<(), CatalogError> {
+        let renew = |_: Option<Stored<()>>| Ok(Update::Set(Stored::default(), ()));
+        unless_obstacle(INHERITED, self.registers.update(INHERITED, renew).await)
+    }
+
+    /// Whether loading this record of a backup would bring back a secret or an identity that this store has revoked.
+    ///
+    /// # Errors
+    /// If a register or the master key could not be used.
+    #[boxed]
+    pub async fn would_revive(&self, register: &str, saved: &[u8]) -> Result<bool, CatalogError> {
+        let Some((id, secret)) = revocable(register, saved) else {
+            return Ok(false);
+        };
+        // A load replaces no record that can be read.
+        Ok(self.is_revoked(&id, &secret).await?
+            && unless_lost(self.registers.read_raw(register).await)?.is_none())
     }
 
     /// The job that names the keys whose offers a start has refused, for as long as they differ from the store. Never returns.
@@ -136,34 +172,61 @@ impl Catalog {
         self.registers.remove(&register).await
     }
 
-    /// `secret` is empty if the key is new, or its secret is lost.
-    async fn retire_secret(&self, id: &str, secret: &str) -> Result<(), CatalogError> {
-        match secret {
-            "" => Ok(()),
-            _ => unless_obstacle(id, self.remember(id, secret).await),
+    /// Remembers what a `stored` record has and its successor lacks. The successor is unsealed, or `None` for a removal.
+    #[boxed]
+    pub(super) async fn retire_record(
+        &self,
+        register: &str,
+        stored: &[u8],
+        successor: Option<&[u8]>,
+    ) -> Result<(), CatalogError> {
+        let plain = match register.starts_with(access_keys::PREFIX) {
+            true => self.unseal_for_backup::<KeyRecord>(register, stored).await,
+            false => Ok(stored.to_vec()),
+        };
+        let kept = successor.and_then(|it| revocable(register, it));
+        match plain.map(|it| revocable(register, &it).filter(|it| Some(it) != kept.as_ref())) {
+            Ok(Some((id, secret))) => self.retire_secret(&id, &secret).await,
+            other => unless_obstacle(register, other.map(drop)),
         }
     }
 
-    #[boxed]
+    /// `secret` is empty if the key is new, or its secret is lost.
+    pub(super) async fn retire_secret(&self, id: &str, secret: &str) -> Result<(), CatalogError> {
+        match secret {
+            "" => Ok(()),
+            _ => unless_obstacle(id, self.mark(id, secret, REVOKED).await),
+        }
+    }
+
     pub(super) async fn remember(&self, id: &str, secret: &str) -> Result<(), CatalogError> {
+        self.mark(id, secret, "").await
+    }
+
+    #[boxed]
+    async fn mark(&self, id: &str, secret: &str, suffix: &str) -> Result<(), CatalogError> {
         let create = |found: Option<Stored<()>>| match found {
             Some(_) => Ok(Update::Keep(())),
             None => Ok(Update::Set(Stored::default(), ())),
         };
-        self.registers
-            .update(&self.register_of(id, secret).await?, create)
-            .await
+        let register = self.register_of(id, secret).await? + suffix;
+        self.registers.update(&register, create).await
     }
 
     #[boxed]
     async fn is_known(&self, id: &str, secret: &str) -> Result<bool, CatalogError> {
-        self.registers
-            .exists(&self.register_of(id, secret).await?)
-            .await
+        let register = self.register_of(id, secret).await?;
+        Ok(self.registers.exists(&register).await? || self.is_revoked(id, secret).await?)
+    }
+
+    #[boxed]
+    async fn is_revoked(&self, id: &str, secret: &str) -> Result<bool, CatalogError> {
+        let register = self.register_of(id, secret).await? + REVOKED;
+        self.registers.exists(&register).await
     }
 
     /// Whether every secret that a start could bring back is known. Below the level, a process may revoke without remembering.
-    /// And hashes under a key that has since been lost match nothing.
+    /// Hashes under a key that has since been lost match nothing. [`INHERITED`] sorts after all hashes, and so counts like those.
     #[boxed]
     async fn knows_all_secrets(&self) -> Result<bool, CatalogError> {
         let own = self.hashes_prefix().await?;
@@ -197,6 +260,19 @@ impl Catalog {
     }
 }
 
+/// The id and the secret by which the revocation of an unsealed record is remembered, if it is a key or an identity.
+fn revocable(register: &str, bytes: &[u8]) -> Option<(String, String)> {
+    if register.starts_with(access_keys::PREFIX) {
+        let key: KeyRecord = record::decode(bytes).ok()?;
+        return Some((key.id, key.secret));
+    }
+    let id = match Entity::read(register, bytes)?.ok()? {
+        Entity::Identity(_, identity) => identity.id,
+        Entity::Policy(policy) => policy.id,
+    };
+    Some((id, register.to_owned()))
+}
+
 /// A revocation goes ahead without its record if the key store is down, a record is lost, or the disks are full. A secret that a
 /// start has seen is known already.
 fn unless_obstacle(id: &str, remembered: Result<(), CatalogError>) -> Result<(), CatalogError> {
@@ -210,6 +286,6 @@ fn unless_obstacle(id: &str, remembered: Result<(), CatalogError>) -> Result<(),
     if !lasts && !error.is_lost() {
         return remembered;
     }
-    tracing::warn!(%error, access_key = id, "cannot remember the secret that is being revoked");
+    tracing::warn!(%error, id, "cannot remember what is being revoked");
     Ok(())
 }

@@ -308,7 +308,11 @@ impl Catalog {
                 *bytes = record::encode(&self.seal(register, key).await?);
             }
         }
-        let (write, _) = self.registers.prepare(register).await?;
+        let (write, stored) = self.registers.prepare(register).await?;
+        if let Some(stored) = stored {
+            let successor = new.map(|it| it.bytes.as_slice());
+            self.retire_record(register, &stored, successor).await?;
+        }
         let body = body.map(Bytes::from);
         Ok(MirrorWrite { write, body })
     }

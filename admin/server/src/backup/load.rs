@@ -9,6 +9,8 @@ use ringfort_catalog::{
     KeyTerms, KnownIds, LeadingSlash, NewKey, Quota, ROOT_ACCOUNT, RateLimit,
 };
 
+const REVOKED: &str = "it has been deleted, renamed or given another secret here since the backup, so it stays out";
+
 pub(crate) async fn restore(
     state: AdminState,
     caller: Caller,
@@ -16,6 +18,9 @@ pub(crate) async fn restore(
 ) -> Result<Restored, ApiError> {
     let catalog = &state.catalog;
     let (mut restored, mut known) = (Restored::default(), KnownIds::default());
+    if let Err(error) = catalog.note_inherited_keys().await {
+        restored.problems.push(error.to_string());
+    }
     for register in request.registers {
         let record = hex::decode(&register.record).unwrap_or_default();
         let mut entry = BackupEntry::read(&register.name, &record);
@@ -29,6 +34,13 @@ pub(crate) async fn restore(
             && let Err(refusal) = state.sites.admit_change(account, false).await
         {
             entry = Err(refusal.to_string());
+        }
+        if entry.is_ok() {
+            match catalog.would_revive(&register.name, &record).await {
+                Ok(true) => entry = Err(REVOKED.to_owned()),
+                Ok(false) => {}
+                Err(error) => entry = Err(error.to_string()),
+            }
         }
         if entry.is_ok() {
             match catalog.replace_lost_record(&register.name, &record).await {

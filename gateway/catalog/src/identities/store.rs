@@ -298,9 +298,8 @@ impl Catalog {
         check: impl Fn(&Identity) -> Result<(), IdentityError> + Send + Sync,
     ) -> Result<Identity, IdentityError> {
         let missing = || missing(kind.name(), name);
-        let register = register(account, kind.name(), name);
-        let change = |identity: &mut Identity| check(identity).map(|()| UpdateAction::Goes);
-        self.update(&register, missing, change).await
+        self.remove_entity(&register(account, kind.name(), name), missing, check)
+            .await
     }
 
     pub(super) async fn remove_policy(
@@ -310,9 +309,23 @@ impl Catalog {
         check: impl Fn(&ManagedPolicy) -> Result<(), IdentityError> + Send + Sync,
     ) -> Result<ManagedPolicy, IdentityError> {
         let missing = || missing(POLICY, name);
-        let register = register(account, POLICY, name);
-        let change = |policy: &mut ManagedPolicy| check(policy).map(|()| UpdateAction::Goes);
-        self.update(&register, missing, change).await
+        self.remove_entity(&register(account, POLICY, name), missing, check)
+            .await
+    }
+
+    /// Remembers the removal first, so that no backup brings the record back.
+    async fn remove_entity<T: Identified>(
+        &self,
+        register: &str,
+        missing: impl Fn() -> IdentityError + Send + Sync,
+        check: impl Fn(&T) -> Result<(), IdentityError> + Send + Sync,
+    ) -> Result<T, IdentityError> {
+        let found = self.registers.read::<T>(register).await?.record;
+        let found = self.unless_replaced(register, found).ok_or_else(&missing)?;
+        check(&found)?;
+        self.retire_secret(found.id(), register).await?;
+        let change = |record: &mut T| check(record).map(|()| UpdateAction::Goes);
+        self.update(register, missing, change).await
     }
 
     async fn update<T: Identified>(

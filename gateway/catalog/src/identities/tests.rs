@@ -329,6 +329,43 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_load_would_revive_only_what_was_revoked() {
+    let [leader, follower] = [(); 2].map(|()| OneNode::default().catalog());
+    make(&leader, user("bob")).await;
+    make(&leader, user("ann")).await;
+    let (bobs, anns) = (make_key(&leader, "bob").await, make_key(&leader, "ann").await);
+    let (saved, _) = leader.save_registers(None, 100).await.unwrap();
+    let revoked = [register_of("bob"), format!("key/{}", bobs.id)];
+    let others = [register_of("ann"), format!("key/{}", anns.id)];
+    let follow = async || {
+        for register in revoked.iter().chain(&others) {
+            let record = leader.identity_record(register).await.unwrap();
+            let write = follower.prepare_identity(register, record.as_ref()).await;
+            follower.commit_mirrored(write.unwrap()).await.unwrap();
+        }
+    };
+    follow().await;
+
+    // Neither a start's look, a refused deletion nor a repeated copy is a revocation.
+    leader.remember(&anns.id, &anns.secret).await.unwrap();
+    let refused = leader.delete_identity(ACCOUNT, IdentityKind::User, "ann");
+    refused.await.unwrap_err();
+    let purged = leader.purge_identity(ACCOUNT, IdentityKind::User, "bob");
+    purged.await.unwrap();
+    follow().await;
+
+    for catalog in [&leader, &follower] {
+        for register in &others {
+            assert!(catalog.registers.remove(register).await.unwrap());
+        }
+        for (name, _, record) in &saved {
+            let revives = catalog.would_revive(name, record).await;
+            assert_eq!(revives, Ok(revoked.contains(name)), "{name}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_a_user_had_and_is_gone_does_not_keep_it_from_being_deleted() {
     let catalog = OneNode::default().catalog();
     make(&catalog, user("bob")).await;

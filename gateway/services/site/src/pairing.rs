@@ -333,6 +333,7 @@ impl Sites {
     /// If a register could not be changed, in which case the call should be repeated.
     #[boxed]
     pub async fn remove(&self) -> Result<(), SiteError> {
+        self.inherit_keys().await?;
         self.catalog.set_site_secret(None).await?;
         // No offer has this term, so the last one's turn ends.
         let stop = |slot: &mut Option<Pairing>| {

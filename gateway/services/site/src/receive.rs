@@ -49,6 +49,9 @@ impl Sites {
         if matches!(purpose, Purpose::GreetIfScheduled) {
             self.require_schedule(pair.pairing.peer.is_none()).await?;
         }
+        if matches!(purpose, Purpose::HandOver(_)) {
+            self.inherit_keys().await?;
+        }
         let meet = |pairing: &mut Pairing| {
             pairing.meet(standing)?;
             let is_accepted = pairing.accept(standing, purpose);

@@ -29,12 +29,21 @@ impl Sites {
         let Some(pairing) = self.paired().await? else {
             return Ok(());
         };
+        self.inherit_keys().await?;
         let lead = |pairing: &mut Pairing| {
             pairing.lead();
             Ok(pairing.clone())
         };
         let promoted = self.change(pairing.fingerprint, lead).await?;
         self.end_following(&promoted).await
+    }
+
+    /// Call this before a follower stops following. It has not seen a secret that came and went between two comparisons.
+    pub(crate) async fn inherit_keys(&self) -> Result<(), SiteError> {
+        if self.is_following().await? {
+            self.catalog.note_inherited_keys().await?;
+        }
+        Ok(())
     }
 
     /// Stops what the old leader's last offer may still write.
