@@ -192,6 +192,18 @@ def test_a_gateway_takes_a_new_admin_token(tmp_path):
             assert takes_token(cluster.gateway_admin[0], NEW) and not takes_token(cluster.gateway_admin[0], cluster.admin_token)
 
 
+def test_a_gateway_reports_a_root_secret_that_it_does_not_apply(tmp_path):
+    cluster = Cluster(nodes=1, gateways=1, replicas=1, folder=tmp_path).start()
+    with ExitStack() as undo:
+        undo.callback(cluster.stop)
+        gateway, key = cluster.gateways[0], cluster.keys.access_key
+        gateway.terminate()
+        gateway.env = {**cluster.env, "RINGFORT_ACCESS_KEY": key, "RINGFORT_SECRET_KEY": NEW}
+        cluster.restart(gateway)
+        wait_until(lambda: f"key rotate {key}" in json.dumps(cluster.admin("doctor", codes=(0, 1))), "the finding", 60, 0.5)
+        s3_client(cluster.endpoints[0], cluster.keys).list_buckets()
+
+
 def test_a_set_up_file_revives_a_key_only_by_a_command_or_with_a_new_secret(store, tmp_path):
     names = ("rotate", "delete", "disable")
     file = setup_file(tmp_path, **dict.fromkeys(names, OLD))

@@ -3,6 +3,7 @@
 
 use crate::drain::{DrainOptions, Signals};
 use crate::failure::Failure;
+use crate::folder::first_secret::FirstSecret;
 use crate::folder::{self, admin_token, remembered_path};
 use crate::listen::{check_distinct, or_loopback};
 use crate::machine::MACHINE;
@@ -199,6 +200,8 @@ impl ProcessKind for GatewayProcess {
             .spawn("report-jobs", &process.stops, move || {
                 reporter.clone().report_jobs(id, applicant.name.clone())
             });
+        let secret = FirstSecret::of_member(&process.plan.data, true);
+        secret.start(&parts.gateway, &process.stops).await;
         Ok(Some(parts))
     }
 

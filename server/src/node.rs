@@ -23,7 +23,6 @@ use crate::listen::{self, ReservedListener};
 use crate::machine::MACHINE;
 use crate::member::{self, Connections, Credentials, Membership, removed};
 use crate::missing::{self, MissingFolders};
-use crate::secrets::{self, GivenKeys};
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::{StorageSettings, open_node};
@@ -186,12 +185,7 @@ impl ProcessKind for NodeProcess {
             removed::tell(Arc::clone(&watched), id, stops.clone())
         }));
         let owes_key = propose_first_key(&process.plan.data, &parts);
-        let secret = FirstSecret {
-            folder: process.plan.data.clone(),
-            given: given_first_key(&process.plan.data),
-            was_followed: false,
-            has_cache: process.s3.is_some(),
-        };
+        let secret = FirstSecret::of_member(&process.plan.data, process.s3.is_some());
         secret.start(&parts.gateway, &process.stops).await;
         let node_ready = readiness::node_ready(&node, &parts.gateway, &owes_key);
         parts.ready = match &process.s3 {
@@ -267,16 +261,6 @@ impl NodeProcess {
             authority: authority.map(Arc::new),
         })
     }
-}
-
-/// The first key as the environment gives it, on the node that has created that key. A mistake there must not stop a node.
-fn given_first_key(data: &Path) -> Option<GivenKeys> {
-    let given = first_key::is_made(data).and_then(|is_made| match is_made {
-        true => secrets::root_keys(&secrets::environment),
-        false => Ok(None),
-    });
-    let given = given.inspect_err(|failure| tracing::error!(%failure, "cannot read the first key's secret from the environment"));
-    given.ok().flatten()
 }
 
 /// Brings the key of `cluster init` to the catalog, in the background. The flag says whether that is still to do: a health check

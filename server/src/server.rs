@@ -431,6 +431,7 @@ impl ProcessKind for ServerProcess {
         let secret = FirstSecret {
             folder: process.plan.data.clone(),
             given: self.given.take(),
+            may_replace: true,
             was_followed: self.is_minio || secrets::root_keys(&secrets::environment)?.is_some(),
             has_cache: true,
         };

@@ -8,7 +8,7 @@ use super::first_key::{self, ROOT_ACCOUNT};
 use super::{RootKey, root_key, root_key_path, write_json};
 use crate::failure::Failure;
 use crate::input::text::unquote;
-use crate::secrets::GivenKeys;
+use crate::secrets::{self, GivenKeys};
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{AccessKey, Catalog, KeyTerms, OfferedSecret};
 use ringfort_control::file::{self, Secrecy};
@@ -39,6 +39,8 @@ pub(crate) struct FirstSecret {
     pub(crate) folder: PathBuf,
     /// The key in the environment, if it was meant for this store.
     pub(crate) given: Option<GivenKeys>,
+    /// Whether this process may replace the secret. The others only report that it differs.
+    pub(crate) may_replace: bool,
     /// Whether this source has always replaced the secret. Then a current `root-key.json` proves that an unknown one is new.
     pub(crate) was_followed: bool,
     /// Whether the process serves S3, and so caches keys.
@@ -46,6 +48,22 @@ pub(crate) struct FirstSecret {
 }
 
 impl FirstSecret {
+    /// For a node or a gateway. Only the node that has created the key may replace its secret. A mistake in the environment must
+    /// not stop the process.
+    pub(crate) fn of_member(folder: &Path, has_cache: bool) -> Self {
+        let read = secrets::root_keys(&secrets::environment)
+            .and_then(|given| Ok((given, first_key::is_made(folder)?)))
+            .inspect_err(|failure| tracing::error!(%failure, "cannot read the first key's secret from the environment"));
+        let (given, may_replace) = read.unwrap_or_default();
+        Self {
+            folder: folder.to_owned(),
+            given,
+            may_replace,
+            was_followed: false,
+            has_cache,
+        }
+    }
+
     /// Starts the job. Waits a while if the environment may change the secret.
     #[boxed]
     pub(crate) async fn start(self, gateway: &Gateway, stops: &watch::Receiver<bool>) {
@@ -61,7 +79,7 @@ impl FirstSecret {
             kept.as_ref()
                 .is_some_and(|it| it.secret_key == given.secret_key)
         };
-        let waits = self.has_cache && self.given.as_ref().is_some_and(|it| !is_kept(it));
+        let waits = self.may_replace && self.has_cache && self.given.as_ref().is_some_and(|it| !is_kept(it));
         let (jobs, until) = (
             gateway.coordinator().jobs().for_subject(SOURCE.to_owned()),
             stops.clone(),
@@ -144,9 +162,12 @@ impl FirstSecret {
             found => found.map_err(Failure::failed)?,
         };
         let Some(key) = key.filter(|it| it.owner == ROOT_ACCOUNT) else {
-            return Ok(Some(offer));
+            return Ok(self.may_replace.then_some(offer));
         };
         offer.is_current = unquote(&key.secret) == unquote(secret);
+        if !self.may_replace {
+            return Ok((!offer.is_current).then_some(offer));
+        }
 
         // A file that lacks the current secret has missed changes, so the offered secret may be one that was used and replaced.
         let is_file_current = kept.as_ref().is_some_and(|it| it.secret_key == key.secret);
