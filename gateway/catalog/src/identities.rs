@@ -15,6 +15,7 @@ mod imported;
 mod initiator;
 mod load;
 mod managed;
+mod old_translation;
 mod people;
 mod pin;
 mod policies;

@@ -3,7 +3,7 @@
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::rules::{BOUNDARY_POLICY, IMPORT_PATH_PREFIX, check_policy_name};
-use super::{initiator, managed};
+use super::{initiator, managed, old_translation};
 use crate::error::corrupt;
 use crate::model::key::{IdentityRef, NamedPolicy, Principal};
 use crate::model::person::{Confirmation, Person};
@@ -285,9 +285,11 @@ impl Catalog {
         let Some(policy) = self.policy_by(account, link).await? else {
             return Ok(None);
         };
+        let (document, source) = (policy.document(), policy.source()?);
+        let narrowed = source.and_then(|it| old_translation::narrow(document, &it));
         Ok(Some(NamedPolicy {
             is_from_minio: policy.is_from_minio()?,
-            ..self.named(name, policy.document())?
+            ..self.named(name, narrowed.as_deref().unwrap_or(document))?
         }))
     }
 

@@ -410,6 +410,37 @@ async fn elements_ignore_case_but_no_restriction_is_dropped() {
     assert!(store.allows("ann", "s3:GetObject").await);
 }
 
+/// Release 0.6.0 translated `admin:CreateUser` and `admin:DeleteUser` into rights to all keys, also to root's service accounts.
+#[tokio::test(start_paused = true)]
+async fn an_older_translation_grants_no_right_to_keys() {
+    let allow = |actions: Value| json!({"Statement": [{"Effect": "Allow", "Action": actions, "Resource": "*"}]}).to_string();
+    let wide = ["iam:CreateAccessKey", "iam:UpdateAccessKey", "iam:DeleteAccessKey"];
+    for (source, expected) in [
+        (Some(json!(["admin:CreateUser", "admin:DeleteUser"])), [false, false, false]),
+        (Some(json!(["admin:Create*", "admin:DeleteUser"])), [true, false, false]),
+        (None, [true, true, true]),
+    ] {
+        let store = Store::new().await;
+        let new = NewIdentity {
+            name: "desk".to_owned(),
+            ..NewIdentity::default()
+        };
+        let (catalog, document) = (&store.catalog, allow(json!(wide)));
+        let policy = catalog.create_policy("root", new, "", &document).await.unwrap();
+        let is_translated = source.is_some();
+        if let Some(source) = source.map(allow) {
+            catalog.set_policy_source(&policy, &source).await.unwrap();
+        }
+        store.give_ann("desk").await;
+        for (action, is_allowed) in wide.into_iter().zip(expected) {
+            assert_eq!(store.allows("ann", action).await, is_allowed, "{action}");
+        }
+        for action in ["iam:MinioSetMainKey", "iam:MinioRemoveWithKeys"] {
+            assert_eq!(store.allows("ann", action).await, is_translated, "{action}");
+        }
+    }
+}
+
 /// A stored translation may lack the denial that its source has.
 #[tokio::test(start_paused = true)]
 async fn a_denial_that_an_older_translation_dropped_holds() {
