@@ -163,7 +163,7 @@ fn unconfirmed_groups(evidence: &PeopleEvidence) -> Option<Finding> {
         manual("Link its new DN with `ringfort group add-user --link`.")
             .only_if("the group was moved or renamed"),
         manual(
-            "Remove the old link with `ringfort group remove-user --link`, which ends its denials.",
+            "Remove the old link with `ringfort group remove-user --link`. If that is refused, take the group's denials away first.",
         )
         .only_if("its new DN is linked, or the group was deleted"),
     ];

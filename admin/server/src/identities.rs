@@ -140,6 +140,10 @@ pub(crate) async fn change(
         _ => false,
     };
     state.sites.admit_change(&account, revokes).await?;
+    // A follower cannot detach the policies of its own group first.
+    if let (IdentityChange::DeleteGroup { name }, false) = (&change, revokes) {
+        catalog.check_denials_stay(&account, name, None).await?;
+    }
     if let IdentityChange::LinkGroup { link, .. } = &change {
         let checked = state.identities.people.check_link(&account, link).await;
         checked.map_err(|error| match error {
@@ -309,6 +313,9 @@ async fn set_link(
         .map_or_else(|| text.parse(), Ok)
         .map_err(IdentityError::Invalid)?;
     let was_linked = stored.iter().any(|it| it.key() == link.key());
+    if !is_linked {
+        catalog.check_denials_stay(account, &group.name, Some(&link)).await?;
+    }
     let edit = |links: &mut Vec<GroupLink>| {
         links.retain(|it| it.key() != link.key());
         links.extend(is_linked.then(|| link.clone()));

@@ -5,7 +5,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 use ringfort_access::oidc::Providers;
 use ringfort_access::people::{Hooks, LdapPeople, People, PeopleConfig};
-use ringfort_catalog::{CatalogError, IdentityError, IdentityRights, Person, Provider, Sharing};
+use ringfort_catalog::{CatalogError, GroupLink, IdentityError, IdentityRights, Person, Provider, Sharing, TokenFacts};
 use ringfort_directory::{Answer, Directory, DirectoryError, Entry, EntryKey};
 use ringfort_s3::names::BucketName;
 
@@ -280,6 +280,30 @@ async fn lists_show_links_and_people() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn tidying_up_lifts_no_denial() {
+    let company = Company::with_ann().await;
+    let document = r#"{"Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#;
+    let create = json!({"change": "set-policy", "name": "closed", "document": document});
+    assert_eq!(company.change(create).await.status, 200);
+    let attach = json!({"change": "attach", "policy": "closed", "to": {"group": "staff"}});
+    assert_eq!(company.change(attach).await.status, 200);
+    let (catalog, former) = (&company.process.catalog, "cn=former,dc=example");
+    let group = catalog.identity("firm", IdentityKind::Group, "staff").await;
+    let link = |links: &mut Vec<GroupLink>| links.push(GroupLink::Ldap(former.to_owned()));
+    catalog.edit_group_links(&group.unwrap(), &link).await.unwrap();
+
+    assert_eq!(company.link("unlink-group", STAFF).await, 409);
+    assert_eq!(company.link("unlink-group", former).await, 200);
+    assert_eq!(company.link("unlink-group", STAFF).await, 409);
+    let delete = json!({"change": "delete-group", "name": "staff"});
+    assert_eq!(company.change(delete.clone()).await.status, 409);
+
+    let detach = json!({"change": "detach", "policy": "closed", "from": {"group": "staff"}});
+    assert_eq!(company.change(detach).await.status, 200);
+    assert_eq!(company.change(delete).await.status, 200);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_group_that_the_directory_confirms_is_linked() {
     let company = Company::new().await;
     assert_eq!(company.link("link-group", "cn=stuff,dc=example").await, 400);
@@ -334,6 +358,10 @@ async fn a_deleted_policy_in_a_claim_shows_as_a_suspension() {
         suspension: None,
         policies: vec!["AmazonS3FullAccess".to_owned(), "closed".to_owned()],
         keys_last_ms: u64::MAX,
+        token: Some(TokenFacts {
+            names_aws_policy: true,
+            ..TokenFacts::default()
+        }),
         ..Person::unconfirmed(provider, Some("1".to_owned()), "bob".to_owned())
     };
     let catalog = &company.process.catalog;

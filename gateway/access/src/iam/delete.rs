@@ -20,6 +20,9 @@ pub(super) async fn identity(call: &QueryRequest, kind: IdentityKind) -> IamResu
     };
     match catalog.delete_identity(account, kind, name).await {
         Err(IdentityError::DeleteConflict(_)) if is_forced(call, steps, &arn, &identity.tags)? => {
+            if kind == IdentityKind::Group {
+                catalog.check_denials_stay(account, name, None).await?;
+            }
             catalog.purge_identity(account, kind, name).await?;
         }
         deleted => deleted?,

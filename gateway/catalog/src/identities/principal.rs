@@ -6,7 +6,7 @@ use super::rules::{BOUNDARY_POLICY, IMPORT_PATH_PREFIX, check_policy_name};
 use super::{initiator, managed, old_translation};
 use crate::error::corrupt;
 use crate::model::key::{IdentityRef, NamedPolicy, Principal};
-use crate::model::person::{Confirmation, Person};
+use crate::model::person::{Confirmation, GroupLink, Person};
 use crate::record::RecordError;
 use crate::registers::READS_AT_ONCE;
 use crate::{AccessKey, Catalog, CatalogError, Role};
@@ -14,6 +14,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_policy::{Effect, Policy};
 use ringfort_wire::task::boxed;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 impl Catalog {
@@ -171,6 +172,43 @@ impl Catalog {
             }
         }
         Ok(false)
+    }
+
+    /// Refuses to remove a `link` of a group, or with `None` the group itself, if people would lose the group's denials. A link may
+    /// go while others remain, and those cover all known people: that is how an operator follows a renamed group.
+    ///
+    /// # Errors
+    /// `DeleteConflict`; or if a register could not be read.
+    #[boxed]
+    pub async fn check_denials_stay(
+        &self,
+        account: &str,
+        group: &str,
+        link: Option<&GroupLink>,
+    ) -> Result<(), IdentityError> {
+        let group = match self.identity(account, IdentityKind::Group, group).await {
+            Err(IdentityError::NoSuchEntity(_)) => return Ok(()),
+            found => found?,
+        };
+        let (lost, kept): (HashSet<_>, HashSet<_>) = (group.group_links()?.iter())
+            .map(GroupLink::key)
+            .partition(|it| link.is_none_or(|link| link.key() == *it));
+        if lost.is_empty() || !denies(&self.policies_of(IdentityKind::Group, &group).await?) {
+            return Ok(());
+        }
+        let stays = |(_, person): &(Identity, Person)| {
+            let groups = [&person.groups[..], &person.unconfirmed_groups[..]].concat();
+            let keys = person.link_keys(&groups);
+            keys.is_disjoint(&lost) || !keys.is_disjoint(&kept)
+        };
+        if !kept.is_empty() && self.with_whole_lists().people(account).await?.iter().all(stays) {
+            return Ok(());
+        }
+        Err(IdentityError::DeleteConflict(format!(
+            "People whom a link puts in the group {} would gain what it denies. If you mean that, first take its denying policies away, \
+             or make the change with `ringfort apply`",
+            group.name
+        )))
     }
 
     /// The policy that a name among a person's `policies` means: the account's of that name, or else perhaps AWS's.
