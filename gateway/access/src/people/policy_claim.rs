@@ -100,7 +100,9 @@ impl PolicyClaim {
 fn own_policies(stored: &Person) -> Vec<String> {
     // Releases before 0.7.0 stored unknown names too, with this suspension.
     let is_unchecked = stored.token.is_none() && stored.suspension == Some(Suspension::BadClaims);
-    let is_aws = |name: &str| stored.may_name_aws_policy() && is_of_aws(name);
+    // They also stored the names of AWS's policies.
+    let has_aws_names = stored.token.is_none() || stored.may_name_aws_policy();
+    let is_aws = |name: &str| has_aws_names && is_of_aws(name);
     let names = stored
         .policies
         .iter()

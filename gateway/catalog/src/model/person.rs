@@ -144,8 +144,9 @@ impl Person {
     }
 
     /// Whether a name in `policies` can mean one of AWS's. If not, deleting the account's policy of such a name gives no right.
+    /// A release before 0.7.0 took any group's name for such a policy, so its records name none.
     pub fn may_name_aws_policy(&self) -> bool {
-        self.token.as_ref().is_none_or(|it| it.names_aws_policy)
+        self.token.as_ref().is_some_and(|it| it.names_aws_policy)
     }
 
     /// Suspends the person unless all policies in their claim were `found`. A deleted policy may have denied something, and it would

@@ -102,7 +102,10 @@ async fn names_that_an_earlier_release_has_stored_are_no_deleted_policies() {
         };
         let (catalog, rights) = (company.catalog(), IdentityRights::default());
         let created = catalog.create_person("root", &person, None, rights);
-        created.await.unwrap();
+        // Until the next sign-in, such a name gives no right.
+        let users = [created.await.unwrap()];
+        let shown = catalog.effective_people(&users).await.unwrap();
+        assert_eq!(shown[0].1.suspension, Some(Suspension::BadClaims));
         let claims = json!({"sub": name, "groups": [], "policy": name});
         let key = company.key_by_token(claims).await;
         assert!(company.works(&key).await && !company.reads(&key, "plain").await);
