@@ -153,6 +153,7 @@ def test_a_copy_without_a_pin_serves_and_is_whole_only_if_its_inventory_says_so(
     for _ in range(2):
         said = restore(restored, code=INCOMPLETE)
         assert "INCOMPLETE" in said and "no readable inventory" in said
+        assert "revocations" in said and "ringfort key list" in said
     check(restored.start().s3())
 
 

@@ -91,7 +91,10 @@ fn print(report: &RestoreReport, kind: CopyKind, has_kit: bool) {
         );
     }
     match report.is_alone {
-        true => outln!("Now start the server, and run `ringfort doctor`."),
+        true => outln!(
+            "Now start the server, and run `ringfort doctor`.\nDeletions and revocations that came after the copy or its pin are UNDONE: \
+             check `ringfort key list` and `ringfort user list`, and repeat them."
+        ),
         false => outln!(
             "Do this on every node. Then start all, and run `ringfort unsafe-recover --restored` on one."
         ),
