@@ -254,7 +254,7 @@ def test_a_former_follower_revives_nothing_that_its_leader_has_revoked(store, ot
             store.stop()
             other.ringfort("replication", "promote", "--all")
         case "unpair":
-            other.ringfort("site", "delete", "--yes")
+            other.ringfort("site", "delete")
 
     other.restart("--setup", file)
     assert not any(other.accepts(name, OLD) for name in ("unseen", "rotate", "delete"))
@@ -270,7 +270,7 @@ def test_a_backup_revives_nothing_in_its_own_store_or_by_a_start_of_another(stor
     store.ringfort("user", "create", "leaver")
     store.ringfort("backup", "create", "--unsealed", "--output", backup)
     store.ringfort("key", "delete", "delete")
-    store.ringfort("user", "delete", "leaver", "--yes")
+    store.ringfort("user", "delete", "leaver")
 
     load = ("backup", "restore", backup, "--buckets-and-keys")
     problems = store.ringfort(*load, codes=(1,))["problems"]

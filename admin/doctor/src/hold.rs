@@ -42,7 +42,9 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 
 fn unreleased(preview: Result<&ReleasePage, &String>) -> Finding {
     let due = preview.map_or_else(|why| format!("What is due is unknown: {why}."), describe);
-    let what = format!("Background jobs have deleted nothing since the restore or recovery, which may also have brought back revoked keys and rights. {due}");
+    let what = format!(
+        "Background jobs have deleted nothing since the restore or recovery, which may also have brought back revoked keys and rights. {due}"
+    );
     let steps = match preview {
         Ok(page) if page.next.is_none() && page.due.len() <= GROUPS_MAX => release_steps(page),
         // Offer no release of anything that the operator has not seen.

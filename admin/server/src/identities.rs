@@ -314,7 +314,9 @@ async fn set_link(
         .map_err(IdentityError::Invalid)?;
     let was_linked = stored.iter().any(|it| it.key() == link.key());
     if !is_linked {
-        catalog.check_denials_stay(account, &group.name, Some(&link)).await?;
+        catalog
+            .check_denials_stay(account, &group.name, Some(&link))
+            .await?;
     }
     let edit = |links: &mut Vec<GroupLink>| {
         links.retain(|it| it.key() != link.key());

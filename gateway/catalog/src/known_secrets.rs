@@ -65,10 +65,10 @@ impl Catalog {
         offers: &[OfferedSecret],
         is_source_newer: bool,
     ) -> Result<Vec<OfferedSecret>, CatalogError> {
-        // A look from before the last inheritance does not count.
+        // Neither the caller's evidence nor an earlier look covers what another store has revoked.
         let inherited = self.registers.read::<Stored<()>>(INHERITED).await?.version;
         let source = &format!("{} {source}", hex::encode(encode(&inherited)));
-        let can_tell = is_source_newer
+        let can_tell = is_source_newer && inherited.is_none()
             || self.is_known(SOURCE, source).await?
             || self.knows_all_secrets().await?;
         let judge = |offer: OfferedSecret| async move {

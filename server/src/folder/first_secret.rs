@@ -79,7 +79,9 @@ impl FirstSecret {
             kept.as_ref()
                 .is_some_and(|it| it.secret_key == given.secret_key)
         };
-        let waits = self.may_replace && self.has_cache && self.given.as_ref().is_some_and(|it| !is_kept(it));
+        let waits = self.may_replace
+            && self.has_cache
+            && self.given.as_ref().is_some_and(|it| !is_kept(it));
         let (jobs, until) = (
             gateway.coordinator().jobs().for_subject(SOURCE.to_owned()),
             stops.clone(),

@@ -9,7 +9,8 @@ use ringfort_catalog::{
     KeyTerms, KnownIds, LeadingSlash, NewKey, Quota, ROOT_ACCOUNT, RateLimit,
 };
 
-const REVOKED: &str = "it has been deleted, renamed or given another secret here since the backup, so it stays out";
+const REVOKED: &str =
+    "it has been deleted, renamed or given another secret here since the backup, so it stays out";
 
 pub(crate) async fn restore(
     state: AdminState,

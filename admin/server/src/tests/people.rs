@@ -5,7 +5,9 @@ use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use parking_lot::Mutex;
 use ringfort_access::oidc::Providers;
 use ringfort_access::people::{Hooks, LdapPeople, People, PeopleConfig};
-use ringfort_catalog::{CatalogError, GroupLink, IdentityError, IdentityRights, Person, Provider, Sharing, TokenFacts};
+use ringfort_catalog::{
+    CatalogError, GroupLink, IdentityError, IdentityRights, Person, Provider, Sharing, TokenFacts,
+};
 use ringfort_directory::{Answer, Directory, DirectoryError, Entry, EntryKey};
 use ringfort_s3::names::BucketName;
 
@@ -290,7 +292,10 @@ async fn tidying_up_lifts_no_denial() {
     let (catalog, former) = (&company.process.catalog, "cn=former,dc=example");
     let group = catalog.identity("firm", IdentityKind::Group, "staff").await;
     let link = |links: &mut Vec<GroupLink>| links.push(GroupLink::Ldap(former.to_owned()));
-    catalog.edit_group_links(&group.unwrap(), &link).await.unwrap();
+    catalog
+        .edit_group_links(&group.unwrap(), &link)
+        .await
+        .unwrap();
 
     assert_eq!(company.link("unlink-group", STAFF).await, 409);
     assert_eq!(company.link("unlink-group", former).await, 200);

@@ -45,5 +45,7 @@ fn creates_service_accounts(source: &str) -> bool {
 }
 
 fn as_list(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }

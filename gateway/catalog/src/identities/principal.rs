@@ -201,7 +201,14 @@ impl Catalog {
             let keys = person.link_keys(&groups);
             keys.is_disjoint(&lost) || !keys.is_disjoint(&kept)
         };
-        if !kept.is_empty() && self.with_whole_lists().people(account).await?.iter().all(stays) {
+        if !kept.is_empty()
+            && self
+                .with_whole_lists()
+                .people(account)
+                .await?
+                .iter()
+                .all(stays)
+        {
             return Ok(());
         }
         Err(IdentityError::DeleteConflict(format!(

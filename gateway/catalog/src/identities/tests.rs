@@ -333,7 +333,10 @@ async fn a_load_would_revive_only_what_was_revoked() {
     let [leader, follower] = [(); 2].map(|()| OneNode::default().catalog());
     make(&leader, user("bob")).await;
     make(&leader, user("ann")).await;
-    let (bobs, anns) = (make_key(&leader, "bob").await, make_key(&leader, "ann").await);
+    let (bobs, anns) = (
+        make_key(&leader, "bob").await,
+        make_key(&leader, "ann").await,
+    );
     let (saved, _) = leader.save_registers(None, 100).await.unwrap();
     let revoked = [register_of("bob"), format!("key/{}", bobs.id)];
     let others = [register_of("ann"), format!("key/{}", anns.id)];

@@ -100,7 +100,9 @@ async fn remove(call: &Call, name: &str) -> AdminResult {
         return Err(AdminError::new(400, "XMinioAdminGroupNotEmpty", why));
     }
     let catalog = call.catalog.pinned_to(&group, KIND);
-    catalog.check_denials_stay(&group.account, name, None).await?;
+    catalog
+        .check_denials_stay(&group.account, name, None)
+        .await?;
     catalog.purge_identity(&group.account, KIND, name).await?;
     Ok(Reply::empty(200))
 }

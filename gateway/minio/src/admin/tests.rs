@@ -413,11 +413,23 @@ async fn elements_ignore_case_but_no_restriction_is_dropped() {
 /// Release 0.6.0 translated `admin:CreateUser` and `admin:DeleteUser` into rights to all keys, also to root's service accounts.
 #[tokio::test(start_paused = true)]
 async fn an_older_translation_grants_no_right_to_keys() {
-    let allow = |actions: Value| json!({"Statement": [{"Effect": "Allow", "Action": actions, "Resource": "*"}]}).to_string();
-    let wide = ["iam:CreateAccessKey", "iam:UpdateAccessKey", "iam:DeleteAccessKey"];
+    let allow = |actions: Value| {
+        json!({"Statement": [{"Effect": "Allow", "Action": actions, "Resource": "*"}]}).to_string()
+    };
+    let wide = [
+        "iam:CreateAccessKey",
+        "iam:UpdateAccessKey",
+        "iam:DeleteAccessKey",
+    ];
     for (source, expected) in [
-        (Some(json!(["admin:CreateUser", "admin:DeleteUser"])), [false, false, false]),
-        (Some(json!(["admin:Create*", "admin:DeleteUser"])), [true, false, false]),
+        (
+            Some(json!(["admin:CreateUser", "admin:DeleteUser"])),
+            [false, false, false],
+        ),
+        (
+            Some(json!(["admin:Create*", "admin:DeleteUser"])),
+            [true, false, false],
+        ),
         (None, [true, true, true]),
     ] {
         let store = Store::new().await;
@@ -426,7 +438,10 @@ async fn an_older_translation_grants_no_right_to_keys() {
             ..NewIdentity::default()
         };
         let (catalog, document) = (&store.catalog, allow(json!(wide)));
-        let policy = catalog.create_policy("root", new, "", &document).await.unwrap();
+        let policy = catalog
+            .create_policy("root", new, "", &document)
+            .await
+            .unwrap();
         let is_translated = source.is_some();
         if let Some(source) = source.map(allow) {
             catalog.set_policy_source(&policy, &source).await.unwrap();
