@@ -53,8 +53,8 @@ use super::location::{Location, Position};
 
 /// Records begin at multiples of this.
 pub(crate) const RECORD_ALIGN: u64 = 64;
-/// Each group commit begins at a multiple of this sector size. No sector is shared by two commits, so a torn write cannot damage
-/// an earlier commit.
+/// Each group commit begins at a multiple of this size, so no two commits share a sector of 512 bytes. They do share the 4 KiB sectors
+/// of most drives. If a power cut destroys such a sector while it is written, the earlier commits in it are lost on this disk.
 pub(crate) const COMMIT_ALIGN: u64 = 512;
 /// Length of the fixed head.
 pub(crate) const HEAD_LEN: usize = 64;
