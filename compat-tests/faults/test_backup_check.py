@@ -62,6 +62,8 @@ def test_a_server_is_checked_and_comes_back_with_its_kit(tmp_path: Path, disks: 
         s3.delete_object(Bucket="data", Key="large-0")
         assert "running process" in ringfort("backup", "check", tmp_path, code=1)
         store.process.kill()
+        # A copy has a new witness. The only disk of a store would not return to its pin unasked.
+        (store.data / "disk1/member/witness").unlink(missing_ok=True)
 
         (tmp_path / "links").mkdir()
         (tmp_path / "links/disk1").symlink_to(store.data)

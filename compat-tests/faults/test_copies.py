@@ -168,7 +168,7 @@ def test_a_restore_asks_before_it_undoes_writes_to_the_copy(tmp_path: Path, stac
     assert len(contents(copy.start().s3())) == 2
     assert "cluster restore" in copy.run("doctor").stdout
     copy.stop()
-    ringfort("backup", "check", copy.data)
+    assert '"of-the-original"' in ringfort("cluster", "restore", "--data", copy.data, code=2)
     copy.start().s3().put_object(Bucket="data", Key="of-the-copy", Body=b"new")
     copy.s3().create_bucket(Bucket="new")
     copy.stop()
@@ -200,6 +200,51 @@ def erase_notes(store: Store) -> None:
         old = path.read_bytes()
         count = int.from_bytes(old[count_at : count_at + 4], "little")
         path.write_bytes(old[: count_at + 4 + 8 * count + 4].ljust(len(old), b"\0"))
+
+
+@pytest.mark.parametrize("end", ["stop", "stop of an earlier release", "crash", "restart and crash"])
+def test_only_a_backup_returns_to_its_pin_unasked(tmp_path: Path, stack: ExitStack, end: str) -> None:
+    live, copy = stores(tmp_path, stack)
+    put(live.start(), "old")
+    revoked = live.ringfort("key", "create")["access_key"]
+    live.ringfort("backup", "pin", "--for", "1h")
+    later = {f"after/{it}" for it in range(12)}
+    for key in later:
+        put(live, key)
+    live.ringfort("key", "delete", revoked)
+    shell(tmp_path, TOOLS["rsync"])
+    for words in (("backup", "check"), ("cluster", "restore", "--data")):
+        said = ringfort(*words, copy.data)
+        assert revoked in said and '"after/0"' in said
+
+    if end.startswith("stop"):
+        live.stop()
+    else:
+        live.process.kill()
+    if end == "stop of an earlier release":
+        erase_notes(live)
+    elif end == "restart and crash":
+        live.start().process.kill()
+    ringfort("backup", "check", live.data, code=2)
+    preview = ringfort("cluster", "restore", "--data", live.data, code=2)
+    assert revoked in preview and '"after/0"' in preview
+    assert restored_keys(live, "--pin", "none") == later | {"old"}
+
+
+def test_the_pin_of_a_trial_is_not_that_of_the_next_backup(tmp_path: Path, stack: ExitStack) -> None:
+    live, copy = stores(tmp_path, stack)
+    put(live.start(), "old")
+    live.ringfort("backup", "pin", "--for", "1h")
+    shell(tmp_path, TOOLS["rsync"])
+    live.ringfort("backup", "unpin")
+    assert "to the pin" in ringfort("cluster", "restore", "--data", copy.data)
+
+    put(live, "new")
+    live.stop()
+    shell(tmp_path, "rsync -a --checksum live/data copy/")
+    for _ in range(2):
+        assert "kept every write" in ringfort("cluster", "restore", "--data", copy.data)
+    assert set(contents(copy.start().s3())) == {"old", "new"}
 
 
 def test_a_start_by_an_earlier_release_needs_consent_too(tmp_path: Path, stack: ExitStack) -> None:

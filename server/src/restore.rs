@@ -24,7 +24,7 @@ use ringfort_engine::restore::{CopyKind, DiskCopy, Selection};
 use ringfort_ring::control::place;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry};
-use ringfort_storage_node::restore::PreparedDisk;
+use ringfort_storage_node::restore::{PreparedDisk, preview_undone};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -158,7 +158,7 @@ impl Plan {
     ) -> Result<Self, Failure> {
         // Reading the records may take hours, so every other refusal comes first.
         let layout = newest_layout(&folders.homes, &folders.disks)?;
-        let selections = select_all(request, &folders.disks, &layout, open)?;
+        let (selections, mut warnings) = select_all(request, &folders.disks, &layout, open)?;
         let node = own_files::owner(
             &folders.data,
             &layout,
@@ -200,7 +200,7 @@ impl Plan {
             holes.extend(gaps(&layout, &marks));
         }
 
-        let mut warnings = risks(&marks);
+        warnings.extend(risks(&marks));
         let unlisted = disks.iter().filter(|it| it.copy.selection().lacks_list());
         warnings.extend(unlisted.map(|it| format!(
             "{} has no readable inventory, so every segment file counts. Files of earlier copies may bring deleted objects and keys back",
@@ -366,19 +366,24 @@ fn newest_layout(homes: &[PathBuf], disks: &[PathBuf]) -> Result<Layout, Failure
     ))
 }
 
-/// Opens all disks, and chooses their segments. They must all return to the same pin, or to none.
+/// Opens all disks, and chooses their segments. They must all return to the same pin, or to none. Also returns a warning for each
+/// disk that undoes clients' writes.
 fn select_all(
     request: &RestoreRequest,
     disks: &[PathBuf],
     layout: &Layout,
     open: OpenDisk<'_>,
-) -> Result<Vec<Selection>, Failure> {
+) -> Result<(Vec<Selection>, Vec<String>), Failure> {
     let mut selections: Vec<Selection> = Vec::new();
+    let mut warnings = Vec::new();
     for folder in disks {
         let disk = open(folder).map_err(|error| failed_at(folder, &error))?;
-        let selection = Selection::read(disk, request.kind)
-            .and_then(|it| it.check_starts(layout).map(|()| it))
-            .map_err(|why| refusals::of_selection(request, folder, &why))?;
+        let refuse = |why| refusals::of_selection(request, folder, &why);
+        let selection = Selection::read(disk, request.kind).map_err(refuse)?;
+        if let Some(writes) = preview_undone(folder, &selection, layout).map_err(refuse)? {
+            let folder = folder.display();
+            warnings.push(format!("{folder}: the pin undoes later changes {writes}"));
+        }
         if selections
             .iter()
             .any(|it| it.returns_to_ms() != selection.returns_to_ms())
@@ -387,7 +392,7 @@ fn select_all(
         }
         selections.push(selection);
     }
-    Ok(selections)
+    Ok((selections, warnings))
 }
 
 /// Verifies the records of all disks in parallel.

@@ -12,8 +12,8 @@ use ringfort_wire::message::{DiskFault, DiskNote, PinState};
 /// This comes before any advice to unpin, which would take the pin from a backup that has booted.
 const RESTORE_FIRST: &str = "If this store has started from a backup or a snapshot, do not unpin it: stop every node, and run \
                              `ringfort cluster restore` on each.";
-const RESTORE_COPY: &str = "This store is a copy, so do not unpin it: stop every node, and run `ringfort cluster restore` on each. \
-                            It asks before it undoes what clients have written here.";
+const RESTORE_COPY: &str = "This store is a copy. Unless you have only moved its files, do not unpin it: stop every node, and run \
+                            `ringfort cluster restore` on each. It asks before it undoes what clients have written since the pin.";
 
 /// Whether a disk may have started with its pin. That holds deletions, so without a hold this is the original store.
 fn may_be_backup(status: &ClusterStatus) -> bool {

@@ -57,7 +57,7 @@ pub(super) fn of_selection(request: &RestoreRequest, folder: &Path, refusal: &Re
             vec![Step::new(StepAction::Manual, text)]
         }
         Refusal::SetAside => {
-            let text = "To keep them, put the copy back afresh, and repeat this command.";
+            let text = "To keep them, put the copy back afresh, or remove the prefix `unpinned-` from its files. Then repeat this command.";
             vec![Step::new(StepAction::Manual, text)]
         }
         Refusal::NeedsChoice { at_ms, missing, .. } => {

@@ -117,7 +117,7 @@ impl PinFile {
         replace_file(disk, PIN_NAME, &bytes)
     }
 
-    /// Ends whatever pin the disk has.
+    /// Ends whatever pin the disk has, and forgets its time.
     pub(crate) fn dismiss(disk: &dyn Disk) -> io::Result<()> {
         let ended = Self::ended(PinStatus {
             at_ms: 0,

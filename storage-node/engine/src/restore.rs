@@ -190,7 +190,7 @@ impl DiskCopy {
     /// Corrects what the inventory says about a clean stop. `is_stopped` gets the inventory's answer, or `None` if an earlier
     /// release has written it.
     pub fn review_stop(&mut self, is_stopped: impl FnOnce(Option<bool>) -> bool) {
-        self.selection.is_stopped = is_stopped(self.selection.notes().map(|it| it.is_stopped));
+        self.selection.is_stopped = is_stopped(self.selection.noted_stop());
     }
 
     /// Returns what the merge needs to know about this restore.

@@ -68,6 +68,8 @@ pub struct LogRecord {
     pub location: Location,
     /// Whether `cluster restore` wrote the record, rather than a running engine.
     pub is_from_restore: bool,
+    /// Whether the record is known to repeat an earlier one, as those do that a start or compaction copies forward.
+    pub is_copy: bool,
 }
 
 impl LogReader {
@@ -173,6 +175,7 @@ impl LogReader {
                         location,
                         // An engine always knows a synced position: at least the header of its first segment.
                         is_from_restore: record.head.synced == Position::default(),
+                        is_copy: record.head.is_copy,
                     })
                 }
                 ScanItem::Bad { from, to } if is_synced(from) => LogItem::Hole(from..to),
@@ -290,6 +293,7 @@ impl LogReader {
                     sequence,
                     location,
                     is_from_restore: false,
+is_copy: false,
                 })) {
                     return Ok(());
                 }
@@ -308,6 +312,7 @@ impl LogReader {
             sequence: it.record.head.sequence,
             location: it.record.location,
             is_from_restore: false,
+is_copy: false,
         }))
     }
 

@@ -102,6 +102,8 @@ pub struct Selection {
     uses_pin: bool,
     /// Whether the file `pin` is left over from an earlier copy.
     pub(super) has_stale_pin: bool,
+    /// Whether the disk cannot tell which pin it had. That is so once it has started after a restore.
+    pub has_forgotten_pin: bool,
     /// Whether the disk had stopped cleanly when it was copied.
     pub(super) is_stopped: bool,
 }
@@ -124,6 +126,7 @@ impl Selection {
             end: (log.segments().pop()).filter(|it| log.strays.last() > Some(it)),
         };
         let has_stale_pin = pin.as_ref().is_some_and(|it| it.is_stale(facts));
+        let has_forgotten_pin = pin.as_ref().is_none_or(|it| it.status.at_ms == 0);
         let pin = pin.filter(|it| (is_held(it) || has_lapsed(it)) && !has_stale_pin);
 
         let uses_pin = match (kind, &pin) {
@@ -167,23 +170,58 @@ impl Selection {
             pin,
             uses_pin,
             has_stale_pin,
+            has_forgotten_pin,
         })
     }
 
-    /// Looks for a start that the inventory does not record, because an earlier release made it. Each start gives the disk a new id
-    /// in the layout before clients can write, so the pin's layout then differs from `newest`.
+    /// Looks for a start that the inventory does not record, because an earlier release made it. `newest` is the copy's newest layout.
     ///
     /// # Errors
     /// `NeedsChoice` if the pin would undo what clients have written since such a start; `Io`.
     pub fn check_starts(&self, newest: &Layout) -> Result<(), Refusal> {
-        let boot = |layout: &Layout| layout.disk(self.ids().0)?.1.boot;
         let is_recorded = self.notes().is_some_and(|it| it.start.is_some());
         let is_chosen = matches!(self.kind, CopyKind::Auto(PinChoice::At(_)));
         match self.used_pin().filter(|_| !is_recorded && !is_chosen) {
-            Some(pin) if pin.layout.as_ref().and_then(boot) != boot(newest) => {
+            Some(pin) if self.has_started_since_pin(newest) => {
                 check_is_current(pin, &self.log, true)
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Whether the disk has started with the pin that it returns to. Earlier releases record no start. But each start gives the disk
+    /// a new id in the layout before clients can write, so the pin's layout then differs from `newest`.
+    pub fn has_started_since_pin(&self, newest: &Layout) -> bool {
+        let boot = |layout: &Layout| layout.disk(self.ids().0)?.1.boot;
+        let start = self.notes().and_then(|it| it.start);
+        self.used_pin().is_some_and(|pin| match start {
+            Some(start) => start.pin_at_ms == Some(pin.status.at_ms),
+            None => pin.layout.as_ref().and_then(boot) != boot(newest),
+        })
+    }
+
+    /// Returns whether the disk had stopped cleanly, or `None` if an earlier release has written its inventory.
+    pub fn noted_stop(&self) -> Option<bool> {
+        self.notes().map(|it| it.is_stopped)
+    }
+
+    /// Describes the clients' writes that the return to the pin undoes, if there are any.
+    ///
+    /// `doubt` is a reason why these files may be more than a backup. The operator must then have chosen the pin.
+    ///
+    /// # Errors
+    /// `NeedsChoice`; `Io`.
+    pub fn preview_undone(&self, doubt: Option<&str>) -> Result<Option<String>, Refusal> {
+        let Some(pin) = self.used_pin() else {
+            return Ok(None);
+        };
+        let doubt = doubt.filter(|_| self.kind == CopyKind::Auto(PinChoice::Held));
+        match (preview_writes(pin, &self.log, 0, None)?, doubt) {
+            (Some(writes), Some(doubt)) => {
+                let why = format!("{doubt}. The pin would undo later changes {writes}");
+                Err(needs_choice(pin, &self.log, why))
+            }
+            (writes, _) => Ok(writes),
         }
     }
 
@@ -277,17 +315,21 @@ fn existing_and_missing(pin: &PinFile, log: &LogReader) -> (Vec<u64>, Vec<u64>) 
 fn check_is_current(pin: &PinFile, log: &LogReader, has_started: bool) -> Result<(), Refusal> {
     let why = if !is_held(pin) {
         "its pin had ended when it was copied".to_owned()
-    } else if let Some(preview) = preview_own_writes(pin, log, has_started)? {
-        preview
+    } else if let Some(writes) = preview_own_writes(pin, log, has_started)? {
+        format!("it has started since its pin, and clients have written to it. The pin would undo those changes {writes}")
     } else {
         return Ok(());
     };
+    Err(needs_choice(pin, log, why))
+}
+
+fn needs_choice(pin: &PinFile, log: &LogReader, why: String) -> Refusal {
     let (_, missing) = existing_and_missing(pin, log);
-    Err(Refusal::NeedsChoice {
+    Refusal::NeedsChoice {
         at_ms: pin.status.at_ms,
         why,
         missing: missing.len(),
-    })
+    }
 }
 
 /// Describes what clients have written since the disk started with this pin, if anything.
@@ -307,36 +349,39 @@ fn preview_own_writes(
         // Earlier releases record no start. But only a start keeps a pin held beyond its deadline.
         None => (0, Some(pin.status.until_ms)),
     };
-    let (mut count, mut names, mut sequence_before) = (0_u64, BTreeSet::new(), 0);
+    preview_writes(pin, log, first, after_ms)
+}
+
+/// Counts the rows that clients wrote after the pin, from the segment `first` on, and names some. The catalog's come first, so that
+/// no objects crowd out a revoked key.
+fn preview_writes(
+    pin: &PinFile,
+    log: &LogReader,
+    first: u64,
+    after_ms: Option<u64>,
+) -> io::Result<Option<String>> {
+    let (mut count, mut names) = (0_u64, BTreeSet::new());
     let later = log.segments().into_iter();
-    for segment in later.filter(|it| Some(it) > pin.segments.last()) {
+    for segment in later.filter(|it| *it >= first && Some(it) > pin.segments.last()) {
         log.scan(segment, &mut |item| {
-            let LogItem::Record(record) = item else {
-                return true;
-            };
-            if segment < first {
-                // A start copies the last records before it to its own segment, with their sequence numbers.
-                if matches!(*record.entry, Entry::Row { .. }) {
-                    sequence_before = sequence_before.max(record.sequence);
-                }
-            } else if let Entry::Row { key, ballot, .. } = &*record.entry
-                && record.sequence > sequence_before
+            if let LogItem::Record(record) = item
+                && let Entry::Row { key, ballot, .. } = &*record.entry
+                && !record.is_copy
                 && Some(ballot.time.ms()) > after_ms
                 && is_of_clients(key)
             {
-                sequence_before = record.sequence;
                 count += 1;
-                if names.len() < PREVIEWED_MAX {
-                    names.insert(format!("{:?}", key.key.split().0));
+                let name = format!("{:?}", key.key.split().0);
+                names.insert((key.bucket != BucketId::SYSTEM, name));
+                if names.len() > PREVIEWED_MAX {
+                    names.pop_last();
                 }
             }
             true
         })?;
     }
-    let names = Vec::from_iter(names).join(", ");
-    Ok((count > 0).then(|| format!(
-        "it has started since its pin, and clients have written to it. The pin would undo those changes (records: {count}), such as to {names}"
-    )))
+    let names = Vec::from_iter(names.into_iter().map(|it| it.1)).join(", ");
+    Ok((count > 0).then(|| format!("(records: {count}), such as to {names}")))
 }
 
 /// Whether a row may hold what a client or an operator has written.

@@ -33,6 +33,12 @@ pub(crate) fn is_live_copy(disk: &Path) -> bool {
     !file::read(&disk.join(NOTE)).is_ok_and(|noted| noted.is_none_or(is_own))
 }
 
+/// Whether these are the very files that a process ran on until it crashed, or a snapshot of them.
+pub(crate) fn is_crashed_original(disk: &Path) -> bool {
+    let born = birth_time(&disk.join(WITNESS));
+    born.is_some() && file::read(&disk.join(NOTE)).is_ok_and(|noted| noted == born)
+}
+
 /// Whether these files say that the disk has stopped cleanly. Earlier releases keep no other record of that.
 pub(crate) fn has_stopped(disk: &Path) -> bool {
     // Without birth times, there is no witness, and the note is always empty.
