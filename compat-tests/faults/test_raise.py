@@ -164,6 +164,25 @@ def check_recovered(cluster: StoredCluster) -> None:
     cluster.check({})
 
 
+def test_a_full_disk_delays_the_raise_until_it_has_room(tmp_path: Path) -> None:
+    point = tmp_path / "disk"
+    point.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=100m", "none", point], capture_output=True).returncode:
+        pytest.skip("cannot mount")
+    with ExitStack() as stack:
+        stack.callback(subprocess.run, ["umount", point], check=True)
+        unpack("e07a261", point)
+        subprocess.run(["dd", "if=/dev/zero", f"of={point}/filler", "bs=1M"], capture_output=True)
+        store = Store(tmp_path, ["disk/server"])
+        stack.callback(store.process.kill)
+        store.process.start()
+        wait_until(lambda: "No space left" in why_unready(store.admin), "the cause", 60)
+        advice = why_unready(store.admin)
+        assert "Free 1 MiB" in advice and "unsafe-recover" not in advice
+        os.truncate(point / "filler", (point / "filler").stat().st_size - (1 << 20))
+        store.wait_ready()
+
+
 @pytest.mark.timeout(3600)
 def test_a_kill_at_any_step_of_the_raise_loses_nothing(tmp_path: Path) -> None:
     library = tmp_path / "kill_at_sync.so"

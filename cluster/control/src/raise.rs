@@ -22,6 +22,8 @@ use tokio::sync::watch;
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// Separates the advice from the error behind it.
 const LAST_ERROR: &str = " The last try failed: ";
+/// How a full file system and a used-up quota end an error. Other nodes send theirs as text.
+const NO_ROOM: [&str; 2] = ["(os error 28)", "(os error 122)"];
 
 /// Raises the store if its layout is old, and then ends. Meanwhile, `obstacle` says what an operator must do.
 pub fn raise_old_store(
@@ -84,6 +86,9 @@ pub(crate) async fn try_to_raise(plane: &ControlPlane, layout: &Layout) -> Resul
             tracing::info!(from = %layout.level, to = %raised.level, "raised the store's feature level");
             Ok(())
         }
+        Err(error) if NO_ROOM.iter().any(|it| error.to_string().contains(it)) => Err(format!(
+            "a data folder is full. Free 1 MiB on its file system, but delete none of the store's files.{LAST_ERROR}{error}"
+        )),
         Err(error @ (ControlError::NoQuorum(_) | ControlError::OutcomeUnknown(_))) => {
             let control = layout.control_ids().0.into_iter();
             let names = Vec::from_iter(control.map(|it| crate::recover::name(layout, it)));
