@@ -71,7 +71,7 @@ use std::time::Duration;
 use store::Store;
 use takeover::Takeover;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use welcome::{StartupSummary, print_welcome};
 
 /// The data folder if none is given.
@@ -79,6 +79,8 @@ pub const DEFAULT_DATA: &str = "ringfort-data";
 const DEFAULT_BUCKETS: &str = "MINIO_DEFAULT_BUCKETS";
 /// How long the welcome is held back for the region, and for the master key.
 const READ_WITHIN: Duration = Duration::from_secs(1);
+/// How long the welcome waits for every partition to have a quorum.
+const SERVES_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs until a signal.
 #[boxed(?Send)]
@@ -477,7 +479,7 @@ impl ProcessKind for ServerProcess {
             key: unless_deleted(gateway, self.key.as_ref()).await.as_ref(),
             has_key_file: folder::root_key_path(data).exists(),
             full_below: full_below(parts),
-            why_unready: damage_notice(parts).or(master_key_wait(gateway).await),
+            why_unready: outage_notice(parts).await.or(master_key_wait(gateway).await),
             replicas: gateway
                 .coordinator()
                 .layout()
@@ -610,12 +612,21 @@ fn server_ready(gateway: &Arc<Gateway>, is_serving: &Arc<AtomicBool>) -> Readine
     })
 }
 
-/// What to say instead of "ready" if a disk has lost replicas.
-fn damage_notice(parts: &Parts) -> Option<String> {
-    let layout = parts.gateway.coordinator().layout()?;
+/// What to say instead of "ready" if partitions are unavailable, after a moment for their disks to begin serving.
+async fn outage_notice(parts: &Parts) -> Option<String> {
+    let coordinator = parts.gateway.coordinator();
+    let layout = coordinator.layout()?;
     let is_damaged = parts.nodes.iter().any(|it| has_lost_replicas(it, &layout));
-    let is_down = is_damaged && !parts.gateway.coordinator().readiness().is_ready;
-    is_down.then(|| "a disk is damaged: `ringfort doctor` says what to do".to_owned())
+    let deadline = Instant::now() + SERVES_WITHIN;
+    while !is_damaged && !coordinator.readiness().is_ready && Instant::now() < deadline {
+        sleep(Duration::from_millis(20)).await;
+    }
+    let readiness = Some(coordinator.readiness()).filter(|it| !it.is_ready)?;
+    let why = match is_damaged {
+        true => "a disk is damaged",
+        false => &readiness.reason,
+    };
+    Some(format!("{why}: `ringfort doctor` says what to do"))
 }
 
 /// Why the gateway still waits for the master key, after a moment to load it.
