@@ -479,7 +479,9 @@ impl ProcessKind for ServerProcess {
             key: unless_deleted(gateway, self.key.as_ref()).await.as_ref(),
             has_key_file: folder::root_key_path(data).exists(),
             full_below: full_below(parts),
-            why_unready: outage_notice(parts).await.or(master_key_wait(gateway).await),
+            why_unready: outage_notice(parts)
+                .await
+                .or(master_key_wait(gateway).await),
             replicas: gateway
                 .coordinator()
                 .layout()

@@ -293,7 +293,7 @@ impl LogReader {
                     sequence,
                     location,
                     is_from_restore: false,
-is_copy: false,
+                    is_copy: false,
                 })) {
                     return Ok(());
                 }
@@ -312,7 +312,7 @@ is_copy: false,
             sequence: it.record.head.sequence,
             location: it.record.location,
             is_from_restore: false,
-is_copy: false,
+            is_copy: false,
         }))
     }
 

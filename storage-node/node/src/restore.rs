@@ -90,7 +90,10 @@ pub fn preview_undone(
     newest: &Layout,
 ) -> Result<Option<String>, Refusal> {
     selection.check_starts(newest)?;
-    let doubt = if selection.noted_stop().unwrap_or_else(|| has_stopped(folder)) {
+    let doubt = if selection
+        .noted_stop()
+        .unwrap_or_else(|| has_stopped(folder))
+    {
         Some("it was stopped while it was pinned")
     } else if selection.has_started_since_pin(newest) {
         Some("it has started since its pin")

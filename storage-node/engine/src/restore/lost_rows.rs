@@ -49,7 +49,7 @@ impl LostRows {
                         },
                         entry: Box::new(record.entry),
                         is_from_restore: false,
-is_copy: false,
+                        is_copy: false,
                     };
                     rows.insert(position, row);
                 }

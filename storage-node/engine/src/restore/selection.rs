@@ -316,7 +316,9 @@ fn check_is_current(pin: &PinFile, log: &LogReader, has_started: bool) -> Result
     let why = if !is_held(pin) {
         "its pin had ended when it was copied".to_owned()
     } else if let Some(writes) = preview_own_writes(pin, log, has_started)? {
-        format!("it has started since its pin, and clients have written to it. The pin would undo those changes {writes}")
+        format!(
+            "it has started since its pin, and clients have written to it. The pin would undo those changes {writes}"
+        )
     } else {
         return Ok(());
     };

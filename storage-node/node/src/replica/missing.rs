@@ -4,7 +4,7 @@
 use super::DiskReplica;
 use super::chunks::verify;
 use super::fetch_queue::{AGAIN, WantedChunk, WantedList};
-use ringfort_engine::Mutation;
+use ringfort_engine::{EngineError, Mutation};
 use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
@@ -424,6 +424,23 @@ impl DiskReplica {
         } else {
             Err("it could not be stored".to_owned())
         }
+    }
+
+    /// Deletes this disk's damaged copy of a chunk, if `elsewhere`, a former member's copy, is intact. The chunk then counts as
+    /// missing, so that the former member keeps its copy until it has handed it over.
+    pub(crate) async fn drop_damaged(
+        &self,
+        chunk: &ChunkRef,
+        elsewhere: &Payload,
+    ) -> Result<(), EngineError> {
+        if verify(chunk, elsewhere).is_ok() {
+            let deleted = self
+                .inner
+                .engine
+                .submit(Mutation::DeleteChunk { id: chunk.id });
+            deleted.await?;
+        }
+        Ok(())
     }
 
     async fn keep(

@@ -338,7 +338,7 @@ fn a_former_member_keeps_its_rows_until_the_merge_has_ended() {
 }
 
 /// Damages every chunk on a machine, and loses the value of the row `key`.
-async fn damage(cluster: &Cluster, machine: usize, key: &RowKey) {
+async fn damage(cluster: &Cluster, machine: usize, key: Option<&RowKey>) {
     let platter = cluster.machines[machine].lock().disk.platter.clone();
     let log = LogReader::open(Arc::new(platter.copy_of_synced()))
         .unwrap()
@@ -358,6 +358,7 @@ async fn damage(cluster: &Cluster, machine: usize, key: &RowKey) {
         log.scan(segment, &mut flip).unwrap();
     }
 
+    let Some(key) = key else { return };
     let engine = engine(cluster, machine);
     let held = engine.row(key).unwrap().unwrap();
     let lost = Mutation::Row {
@@ -374,7 +375,12 @@ async fn damage(cluster: &Cluster, machine: usize, key: &RowKey) {
 #[test]
 fn a_former_member_supplies_what_no_member_can_read() {
     // Machine 3 replaces machine 0 during the backup. It is copied before it has any data, or afterwards.
-    for (early, late) in [(vec![0, 3], vec![1, 2]), (vec![0], vec![1, 2, 3])] {
+    for (early, late, is_full, loses_row) in [
+        (vec![0, 3], vec![1, 2], false, true),
+        (vec![0], vec![1, 2, 3], false, true),
+        (vec![0], vec![1, 2, 3], true, true),
+        (vec![0], vec![1, 2, 3], true, false),
+    ] {
         on_cluster_with(14, of(4, ""), async |cluster| {
             weigh(&cluster, &[3], 0).await;
             let client = fill(&cluster).await;
@@ -387,10 +393,19 @@ fn a_former_member_supplies_what_no_member_can_read() {
             backups.extend(snapshots(&cluster, late.clone()));
             start_from(&cluster, &backups, false).await.unwrap();
             for machine in late {
-                damage(&cluster, machine, &key).await;
+                damage(&cluster, machine, loses_row.then_some(&key)).await;
+                if is_full {
+                    cluster.machines[machine].lock().leave_free(100_000);
+                    until(|| !engine(&cluster, machine).has_room_for_copies()).await;
+                }
             }
 
             recover(&cluster, options()).await.unwrap();
+            if is_full {
+                // This is longer than a former member's grace period.
+                sleep(Duration::from_secs(40)).await;
+                cluster.machines.iter().for_each(|it| it.lock().make_room());
+            }
             await_service(&cluster).await.unwrap();
             let former = engine(&cluster, 0);
             until(|| former.stats().rows + former.stats().chunks == 0).await;

@@ -345,13 +345,12 @@ impl Merge<'_> {
 
         let slot = PoolSlot::of(self.layout, to.partition, disk.id()).zip(PieceId::parse(id.0));
         let belongs = slot.is_none_or(|(own, it)| own.is_home_of(it) || it.piece() == Piece::Whole);
-        // Skip the chunk if this disk is full, so that the partition can still open. The source disk keeps a missing chunk until
-        // the members have it.
-        if !belongs || !disk.has_room_for_copies() {
+        if !belongs {
             return Ok(());
         }
         let tolerated = match which {
-            Wanted::Missing if !disk.has_chunk(id) => UNREADABLE,
+            // A full disk skips a missing chunk, so that the partition can still open. The source keeps it until the members have it.
+            Wanted::Missing if disk.has_room_for_copies() && !disk.has_chunk(id) => UNREADABLE,
             // Nothing makes the source keep this one, so wait for an error to pass.
             Wanted::Damaged if disk.engine().chunk(id, 0..chunk.len).await.is_err() => DAMAGED,
             Wanted::Missing | Wanted::Damaged => return Ok(()),
@@ -369,8 +368,13 @@ impl Merge<'_> {
         if let Some((FetchChunkReply::Found, data)) =
             self.ask_unless(tolerated, from, request).await?
         {
-            let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data);
-            kept.await.unwrap_or_else(report::error);
+            let kept = disk.keep_copy(to.partition, to.epoch, chunk, of, data.clone());
+            if let Err(error) = kept.await {
+                report::error(error);
+                if matches!(which, Wanted::Damaged) {
+                    disk.drop_damaged(chunk, &data).await?;
+                }
+            }
         }
         Ok(())
     }

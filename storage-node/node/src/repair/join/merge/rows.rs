@@ -150,18 +150,21 @@ impl Merge<'_> {
         for holders in held.chunk_by(|one, other| one.0 == other.0).rev() {
             let ballot = holders[0].0;
             let is_own = !is_doubted && holders.contains(&(ballot, self.disk.id()));
-            // The members can repair each other later, but a former member's copy is gone by then. A full disk leaves that to the
-            // others, so that the partition can still open.
-            let must_check = !former.is_empty() && self.disk.has_room_for_copies();
-            if is_own && (!must_check || self.can_read(key).await?) {
+            // The members can repair each other later, but a former member's copy is gone by then.
+            if is_own && (former.is_empty() || self.can_read(key).await?) {
                 break;
             }
 
-            for &(_, disk) in holders.iter().rev() {
+            let mut sources = Vec::from_iter(holders.iter().rev().map(|it| it.1));
+            sources.sort_by_key(|it| former.contains(it));
+            for disk in sources {
                 let (mut reply, body) = self.ask(disk, listed.request(disk)).await?;
                 if let Some(row) = reply.rows.pop().flatten() {
                     if is_whole(key, &row) {
-                        return Ok(Some((row, body)));
+                        // A full disk leaves a member's copy to later repair, so that the partition can still open.
+                        let can_wait =
+                            is_own && !former.contains(&disk) && !self.disk.has_room_for_copies();
+                        return Ok((!can_wait).then_some((row, body)));
                     }
                     damaged = damaged.filter(|it| !is_lost(&it.state)).or(Some(row));
                 }
