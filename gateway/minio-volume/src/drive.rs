@@ -27,8 +27,6 @@ pub struct DirEntry {
 }
 
 /// A folder on this machine. No name or symbolic link leads out of it.
-#[derive(derive_more::Debug)]
-#[debug("{}", path.display())]
 pub struct LocalDrive {
     path: PathBuf,
     root: OwnedFd,
@@ -90,5 +88,11 @@ impl Drive for LocalDrive {
         ensure(kind.is_file(), "it is not a regular file")?;
         file.seek(SeekFrom::Start(offset))?;
         Ok(Box::new(file))
+    }
+}
+
+impl fmt::Debug for LocalDrive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.path.display())
     }
 }
