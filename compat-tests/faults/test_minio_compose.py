@@ -6,7 +6,7 @@ import subprocess
 from http.client import HTTPConnection
 
 import pytest
-from harness.clients import error_of, s3_client
+from harness.clients import client_of, error_of, s3_client
 from harness.cluster import Keys, http_status
 from harness.minio_volume import Volume
 from harness.ports import free_ports
@@ -243,3 +243,28 @@ def test_bitnamis_variables_count_without_a_command(tmp_path):
         with volume.serving():
             assert http_status(f"http://127.0.0.1:{console}/health/live") == 200
     assert [(it / "server.json").exists() for it in (volume.drives[0], preset)] == [True, False]
+
+
+def test_a_sessions_policy_means_what_it_does_in_minio(container):
+    s3 = s3_client(container.endpoint, ROOT)
+    s3.put_object(Bucket="minio", Key="secret", Body=b"x")
+    statements = [
+        {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::minio/*"},
+        {"Effect": "Deny", "Action": ["s3:GetObject", "s3:DeleteObject"], "Resource": "arn:aws:s3:::minio/secret"},
+    ]
+    policy = json.dumps({"Version": "2012-10-17", "Statement": statements})
+    settings = {"endpoint_url": container.endpoint, "region_name": "us-east-1"}
+    sts = client_of("sts", aws_access_key_id=ROOT.access_key, aws_secret_access_key=ROOT.secret_key, **settings)
+    issued = sts.assume_role(RoleArn="arn:xxx:xxx:xxx:xxxx", RoleSessionName="any", Policy=policy)["Credentials"]
+    session = client_of(
+        "s3",
+        aws_access_key_id=issued["AccessKeyId"],
+        aws_secret_access_key=issued["SecretAccessKey"],
+        aws_session_token=issued["SessionToken"],
+        **settings,
+    )
+
+    # In MinIO, `minio/*` covers the bucket, and an action on an object covers its versions.
+    assert session.list_objects_v2(Bucket="minio", Prefix="secret")["KeyCount"] == 1
+    for call in (session.get_object, session.delete_object):
+        assert error_of(call, Bucket="minio", Key="secret", VersionId="null") == (403, "AccessDenied")

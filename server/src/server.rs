@@ -210,7 +210,7 @@ impl ProcessKind for ServerProcess {
         takeover.compression = plan.gateway.protections.default_compression();
         plan.has_takeover = takeover.is_active();
         plan.gateway.ignore_disabled_acls = is_minio;
-        plan.gateway.translates_bucket_policies = is_minio;
+        plan.gateway.translates_policies = is_minio;
         for folder in folders.iter().filter(|_| made.is_none()) {
             folder::warn_of_other_files(folder);
             if !is_check {

@@ -9,4 +9,4 @@ pub mod query_api;
 mod service;
 pub mod sts;
 
-pub use service::IdentityService;
+pub use service::{IdentityService, MinioSessions};

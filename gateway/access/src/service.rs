@@ -1,5 +1,6 @@
 //! The state that authentication, IAM and STS share.
 
+use crate::authorization::minio_users::{has_minio_policy, is_from_minio};
 use crate::oidc::Providers;
 use crate::people::People;
 use parking_lot::Mutex;
@@ -25,14 +26,24 @@ pub struct IdentityService {
     pub oidc_providers: Providers,
     /// Signs people in as users.
     pub people: Arc<People>,
+    minio: Option<MinioSessions>,
     unknown_client_logged: Mutex<Option<Instant>>,
+}
+
+/// How a session without a role gets MinIO's meaning of its policy. Only MinIO has the calls that give such a session a policy.
+#[derive(Clone, Copy)]
+pub struct MinioSessions {
+    /// Translates a session's policy.
+    pub translate: fn(&str) -> String,
+    /// Whether that applies to every key, and not only to those whose user or policies came from MinIO.
+    pub is_for_all: bool,
 }
 
 impl IdentityService {
     /// A service that knows no provider.
     pub fn new(catalog: Catalog) -> Arc<Self> {
         let people = People::off(catalog.clone());
-        Self::with_providers(catalog, Providers::new(&[], &[]), people)
+        Self::with_providers(catalog, Providers::new(&[], &[]), people, None)
     }
 
     /// A service that accepts the web identity tokens of these providers, and signs these people in.
@@ -40,12 +51,14 @@ impl IdentityService {
         catalog: Catalog,
         oidc_providers: Providers,
         people: People,
+        minio: Option<MinioSessions>,
     ) -> Arc<Self> {
         Arc::new(Self {
             catalog,
             sessions: Cache::new(SESSIONS_CACHED),
             oidc_providers,
             people: Arc::new(people),
+            minio,
             unknown_client_logged: Mutex::default(),
         })
     }
@@ -71,6 +84,12 @@ impl IdentityService {
                  your proxies with --trusted-proxy, and make them send X-Forwarded-For"
             );
         }
+    }
+
+    /// How the key's sessions follow MinIO; `None`: they follow AWS.
+    pub(crate) fn minio_sessions(&self, key: &AccessKey) -> Option<MinioSessions> {
+        self.minio
+            .filter(|it| it.is_for_all || is_from_minio(key) || has_minio_policy(key))
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

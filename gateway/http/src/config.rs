@@ -49,8 +49,9 @@ pub struct GatewayConfig {
     pub allow_anonymous_kms: bool,
     /// Whether a new object or bucket may ask for any ACL while ACLs are disabled, as on MinIO. That ACL is never stored.
     pub ignore_disabled_acls: bool,
-    /// Whether the first policy that one of MinIO's clients gives a bucket means what it would on MinIO.
-    pub translates_bucket_policies: bool,
+    /// Whether the first policy that one of MinIO's clients gives a bucket, and that of every session without a role, means what it
+    /// would on MinIO.
+    pub translates_policies: bool,
     /// The store's protections, as far as this process's settings state them.
     pub protections: Protections,
     /// The flags that the process was given and that clients can see, with their values. A switch of sites compares them.
@@ -120,7 +121,7 @@ impl GatewayConfig {
         }
 
         // These have defaults that depend on how the store began, or only their presence counts.
-        let is_minio = self.ignore_disabled_acls || self.translates_bucket_policies;
+        let is_minio = self.ignore_disabled_acls || self.translates_policies;
         let has_minio_names = (self.people.openid.as_ref()).is_some_and(|it| it.has_minio_names);
         let upload_expiry = self.stale_uploads.map(|it| it.expiry);
         let effective: [(&str, &dyn Debug); _] = [
@@ -163,7 +164,7 @@ impl Default for GatewayConfig {
             allow_sse_c_over_http: false,
             allow_anonymous_kms: false,
             ignore_disabled_acls: false,
-            translates_bucket_policies: false,
+            translates_policies: false,
             protections: Protections::default(),
             visible_flags: BTreeMap::new(),
             trusted_proxies: Vec::new(),

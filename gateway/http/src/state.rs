@@ -7,7 +7,7 @@ use crate::occupancy::Occupancy;
 use crate::outcomes::Outcomes;
 use crate::people_hooks::GatewayHooks;
 use crate::rate_limits::RateLimits;
-use ringfort_access::IdentityService;
+use ringfort_access::{IdentityService, MinioSessions};
 use ringfort_access::oidc::Providers;
 use ringfort_access::people::People;
 use ringfort_catalog::{Catalog, failure::refusal};
@@ -96,6 +96,10 @@ impl Gateway {
             Providers::new(&config.oidc_issuers, &config.oidc_audiences)
                 .with_kubernetes(config.oidc_kubernetes.clone()),
             people,
+            Some(MinioSessions {
+                translate: ringfort_minio::session_policy,
+                is_for_all: config.translates_policies,
+            }),
         );
 
         Arc::new(Self {

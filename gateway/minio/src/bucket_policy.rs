@@ -55,8 +55,11 @@ pub fn translate(
     text: &str,
     follows_minio: bool,
 ) -> Result<Option<TranslatedPolicy>, String> {
-    if dialect != Dialect::Minio || statements_of(text).iter().any(is_translated) {
+    if statements_of(text).iter().any(is_translated) {
         return Ok(None);
+    }
+    if dialect != Dialect::Minio {
+        return Ok(repeated(bucket, text));
     }
     if let Some(current) = &bucket.policy {
         let statements = statements_of(&current.text);
@@ -73,7 +76,21 @@ pub fn translate(
     } else if !follows_minio {
         return Ok(None);
     }
+    translation_of(bucket, text).map(Some)
+}
 
+/// Applications set their policy again at every start, with any SDK. Read by AWS's rules, its denials would spare versions.
+fn repeated(bucket: &Bucket, text: &str) -> Option<TranslatedPolicy> {
+    let current = &bucket.policy.as_ref()?.text;
+    // A translation leaves out statements for named principals, so it would hide that one was added.
+    let is_for_everyone = |it: &Value| is_everyone(&it["Principal"]);
+    let may_repeat = statements_of(current).iter().any(is_translated)
+        && statements_of(text).iter().all(is_for_everyone);
+    let translated = may_repeat.then(|| translation_of(bucket, text).ok())??;
+    (translated.document == *current).then_some(translated)
+}
+
+fn translation_of(bucket: &Bucket, text: &str) -> Result<TranslatedPolicy, String> {
     let source = source_of(bucket, text);
     let (name, reading) = (bucket.name.as_str(), reading_of(&source));
     let translation = read(text)
@@ -87,7 +104,7 @@ pub fn translate(
         })
         .map_err(|why| format!("The policy is not valid: {why}"))?;
     let document = document_of(name, &translation);
-    Ok(Some(TranslatedPolicy { document, source }))
+    Ok(TranslatedPolicy { document, source })
 }
 
 pub(crate) fn reading_of(source: &PolicySource) -> Reading {

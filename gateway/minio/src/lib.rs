@@ -31,3 +31,4 @@ pub use identities::{
     IamDestination, IamReport, apply_identities, correct_boundaries, plan_identities,
 };
 pub use omission::Omission;
+pub use policy::session_policy;

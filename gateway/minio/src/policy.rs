@@ -45,6 +45,14 @@ pub(crate) struct Reading {
     pub(crate) shares_account: bool,
 }
 
+/// Translates the policy of a session without a role.
+pub fn session_policy(text: &str) -> String {
+    // Text that is no JSON has no statements, and so allows nothing.
+    let policy = serde_json::from_str(text).unwrap_or_default();
+    let holder = Holder::ServiceAccount(Listings::UNKNOWN);
+    Translation::new(&policy, holder, Reading::default(), "", &mut Vec::new()).document()
+}
+
 /// A translated policy.
 #[derive(Default)]
 pub(crate) struct Translation {

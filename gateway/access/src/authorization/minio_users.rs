@@ -23,21 +23,27 @@ pub fn is_from_minio(key: &AccessKey) -> bool {
     has_tag(key) || principal_of(key).is_some_and(|user| is_imported(&user.arn))
 }
 
-/// Whether a policy from MinIO governs the key: one of its user's, or its own as a service account.
+/// Whether a policy from MinIO governs the key: one of its user's, or its own as a service account or a session.
 pub fn has_minio_policy(key: &AccessKey) -> bool {
     let mut policies = principal_of(key).into_iter().flat_map(|it| &it.policies);
     policies.any(|it| it.is_from_minio) || has_minio_limit(key)
 }
 
-/// Whether the key is a service account with a policy of its own.
+/// Whether a policy from MinIO limits what the key's other policies allow.
 pub(super) fn has_minio_limit(key: &AccessKey) -> bool {
+    let mut limits = principal_of(key).into_iter().flat_map(|it| &it.limits);
+    limits.any(|it| it.is_from_minio) || has_own_minio_policy(key)
+}
+
+/// Whether the key is a service account with a policy of its own.
+fn has_own_minio_policy(key: &AccessKey) -> bool {
     key.terms.policy.is_some() && is_from_minio(key)
 }
 
 /// Whether one of the key's policies that did not come from MinIO denies the request.
 pub fn has_native_denial(key: &AccessKey, request: &Request<'_>) -> bool {
     // A service account's own policy is its first limit.
-    let translated = usize::from(has_minio_limit(key));
+    let translated = usize::from(has_own_minio_policy(key));
     principal_of(key).is_some_and(|own| {
         let mut all = own.limits.iter().skip(translated).chain(&own.policies);
         all.any(|it| {

@@ -60,7 +60,7 @@ impl Account {
         let catalog = OneNode::default().catalog();
         let providers = crate::oidc::Providers::new(&issuers, &audiences);
         let people = crate::people::People::off(catalog.clone());
-        let service = IdentityService::with_providers(catalog, providers, people);
+        let service = IdentityService::with_providers(catalog, providers, people, None);
         let admin = service
             .catalog()
             .create_key(NewKey::drawn(Role::Admin))

@@ -127,7 +127,7 @@ impl Company {
         let site = Arc::new(Site::default());
         let people = People::new(catalog.clone(), config, site.clone());
         let company = Self {
-            service: IdentityService::with_providers(catalog, providers, people),
+            service: IdentityService::with_providers(catalog, providers, people, None),
             node,
             layout,
             directory,

@@ -272,7 +272,10 @@ fn note(call: &QueryRequest, requester: Requester<'_>, claims: &Claims) {
 
 /// Gives the requester credentials for a role that trusts it.
 pub(super) async fn assume_role(call: &QueryRequest, key: &AccessKey) -> Result<Reply, QueryError> {
-    if call.form.get("RoleArn").is_none() {
+    // SDKs insist on a role's ARN, so MinIO's users pass a placeholder.
+    let is_placeholder =
+        |arn| read_role_arn(arn).is_none() && call.service.minio_sessions(key).is_some();
+    if call.form.get("RoleArn").is_none_or(is_placeholder) {
         return assume_no_role(call, key).await;
     }
     let wanted = AssumeRoleParameters::read(&call.form)?;

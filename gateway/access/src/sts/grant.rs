@@ -143,7 +143,7 @@ impl RoleGrant {
             Grantee::Session(parts) => {
                 let (mut claims, trailer) = parts.as_ref().clone();
                 claims.trailer = trailer;
-                let key = session(catalog, &VerifiedToken::without_secret(claims), shown).await?;
+                let key = session(service, &VerifiedToken::without_secret(claims), shown).await?;
                 admits(&key, &role, &context(Some(&key)))
             }
             Grantee::Token(token) => token.is_admitted(catalog, &role, context(None)).await,

@@ -43,7 +43,7 @@ pub async fn signer(
     let opened = token::open(&signing_key, token).ok_or(ErrorCode::InvalidToken)?;
     let (turn, claims) = (catalog.turn(), &opened.claims);
     check_claims(&claims.access_key_id, claims.expires_ms, key_id, now_ms)?;
-    let key = Arc::new(Box::pin(session(catalog, &opened, key_id)).await?);
+    let key = Arc::new(Box::pin(session(service, &opened, key_id)).await?);
     for grant in &claims.trailer.grants {
         Box::pin(grant.require(service, key_id)).await?;
     }
@@ -93,10 +93,11 @@ fn check_claims(id: &str, expires_ms: u64, key_id: &str, now_ms: u64) -> Result<
 
 /// What a session acts as now. `key_id`: the id in the request, for the error.
 pub(super) async fn session(
-    catalog: &Catalog,
+    service: &IdentityService,
     opened: &VerifiedToken,
     key_id: &str,
 ) -> Result<AccessKey, S3Error> {
+    let catalog = service.catalog();
     let signing_key = catalog.session_key().await;
     let signing_key = &signing_key.map_err(|error| refusal(&error.into()))?;
     let claims = &opened.claims;
@@ -143,8 +144,13 @@ pub(super) async fn session(
     }
     let is_narrowed = inline.is_some() || !trailer.managed_policies.is_empty();
     let is_full_sign_in = matches!(claims.source, SessionSource::Person { .. }) && !is_narrowed;
-    let limit = catalog.session_limit(&parent.owner, inline.as_deref(), &trailer.managed_policies);
-    if let Some(limit) = limit.await.map_err(|error| refusal(&error.into()))? {
+    // The token holds the policy as it was written, because a translation can be too long for it.
+    let minio = service.minio_sessions(&parent).filter(|_| role.is_none());
+    let translated = minio.and_then(|it| inline.as_deref().map(it.translate));
+    let inline = translated.as_deref().or(inline.as_deref());
+    let limit = catalog.session_limit(&parent.owner, inline, &trailer.managed_policies);
+    if let Some(mut limit) = limit.await.map_err(|error| refusal(&error.into()))? {
+        limit.is_from_minio = translated.is_some();
         let principal = parent
             .principal
             .as_mut()

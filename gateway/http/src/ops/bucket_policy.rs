@@ -36,7 +36,7 @@ pub(super) async fn put(
         .map_err(|error| malformed(format!("The policy is not UTF-8: {error}")))?;
     let tidied = ringfort_minio::documents::tidy_policy(request.dialect, document);
     let written = tidied.as_deref().unwrap_or(text);
-    let follows_minio = request.gateway.config().translates_bucket_policies;
+    let follows_minio = request.gateway.config().translates_policies;
     let translated = minio_policy::translate(request.dialect, bucket, written, follows_minio)
         .map_err(malformed)?;
     let text = translated

@@ -131,6 +131,12 @@ pub(crate) struct Listings {
 }
 
 impl Listings {
+    /// Stands for any policies: listing versions then needs both actions.
+    pub(super) const UNKNOWN: Self = Self {
+        only_current: true,
+        only_versions: true,
+    };
+
     pub(crate) fn add(&mut self, other: Self) {
         self.only_current |= other.only_current;
         self.only_versions |= other.only_versions;

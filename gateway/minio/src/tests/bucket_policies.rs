@@ -134,6 +134,21 @@ async fn a_policy_keeps_its_dialect_while_minios_clients_edit_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn any_client_that_repeats_minios_text_keeps_its_translation() {
+    let catalog = OneNode::default().catalog();
+    let statements = [
+        ("*", "Allow s3:Get* one/*"),
+        ("*", "Deny s3:GetObject one/secret"),
+        ("ann", "Deny s3:GetObject one/*"),
+    ];
+    let translated = edit(&catalog, &policy(&statements[..2])).await;
+    for (count, is_kept) in [(1, false), (2, true), (3, false)] {
+        let again = translate(Aws, &translated, &policy(&statements[..count]), false);
+        assert_eq!(again.unwrap().is_some(), is_kept, "{count} statements");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn mc_can_revoke_a_translation_without_a_source() {
     let catalog = OneNode::default().catalog();
     let old = without_source(&catalog, None).await;
