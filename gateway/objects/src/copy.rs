@@ -35,7 +35,7 @@ impl SourceObject {
     }
 
     /// Whether the source has server-side encryption of any kind.
-    fn is_encrypted(&self) -> bool {
+    pub(crate) fn is_encrypted(&self) -> bool {
         self.version.head.body.envelope().is_some()
     }
 }

@@ -101,7 +101,8 @@ impl Company {
         };
         let catalog = OneNode::default().catalog();
         let people = People::new(catalog.clone(), config, directory.clone());
-        let service = IdentityService::with_providers(catalog, Providers::new(&[], &[]), people, None);
+        let service =
+            IdentityService::with_providers(catalog, Providers::new(&[], &[]), people, None);
         let process = Process::with_identities(Arc::clone(&service), TOKEN);
         process.administrator("firm").await;
         let company = Self {

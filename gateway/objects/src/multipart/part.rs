@@ -151,6 +151,11 @@ impl ObjectHandle<'_> {
         let offered = key.filter(|_| links.is_ok());
         let offered = offered.or(fresh_key.as_ref().map(BodyKey::stored));
         let (upload, cipher) = self.decided(upload, cipher, offered).await?;
+        let envelope = cipher.key.as_ref().and_then(|it| it.stored().envelope());
+        if source.is_encrypted() && envelope.is_none() {
+            let why = "The source is encrypted, but this upload has unencrypted parts. Start it with x-amz-server-side-encryption.";
+            return Err(S3Error::with_message(ErrorCode::InvalidRequest, why).into());
+        }
         if links.is_ok() && cipher.data_key() != source.body_key().map(BodyKey::data_key) {
             links = Err(MoveReason::UploadKey);
         }

@@ -89,6 +89,15 @@ impl ObjectHandle<'_> {
             return Ok(KeyOutcome::Unchanged);
         }
 
+        // Linking a lost body would put an unreadable version over one that may be readable.
+        if let Some(source) = &source {
+            let bucket = self.bucket.reference.id;
+            let damage = self.objects.logged_damage(bucket, self.key, &source.head);
+            if damage.await?.is_some() {
+                return Ok(KeyOutcome::Gone("its body is damaged"));
+            }
+        }
+
         let change = KeyChange {
             key: self.key.to_string(),
             version_id: source.as_ref().map(|it| it.version.as_str().to_owned()),

@@ -4,7 +4,6 @@
 
 use crate::failure::Failure;
 use crate::input::ranges;
-use crate::run_as;
 use ringfort_control::file;
 use ringfort_wire::environment::Environment;
 use std::ffi::OsStr;
@@ -36,11 +35,10 @@ pub(super) async fn check_stopped(drives: &[PathBuf], record: &Path) -> Result<(
         return Err(refusal(&format!("it is the process {}", id.display())));
     }
 
-    // A container sees no other container's processes.
-    let is_contained = run_as::is_set() || std::process::id() == 1;
+    // This process sees none in another container or on another machine.
     let seen = traces(drives);
     let written = seen.iter().flatten().max().copied();
-    let Some(written) = written.filter(|it| is_contained && Some(*it) > modified(record)) else {
+    let Some(written) = written.filter(|it| Some(*it) > modified(record)) else {
         return Ok(());
     };
     let now = Duration::from_millis(Environment::os().now_ms());
@@ -56,7 +54,7 @@ pub(super) async fn check_stopped(drives: &[PathBuf], record: &Path) -> Result<(
         sleep(Duration::from_secs(1)).await;
         if traces(drives) != seen {
             return Err(refusal(
-                "it has written just now, perhaps in another container",
+                "it has written just now, perhaps from another container or machine",
             ));
         }
     }

@@ -229,9 +229,12 @@ impl<'a> Mover<'a> {
         source: Option<&Object>,
         parts: &[Range<usize>],
     ) -> Result<Vec<String>, String> {
+        // An unencrypted upload with bytes of its own refuses an encrypted source.
+        let may_mix = object.encryption.is_some() || !self.run.settings.has(Feature::Encryption);
         let mut sending = Vec::new();
         for (number, range) in (1..).zip(parts.iter().cloned()) {
-            let (copier, source) = (self.copier(), source.filter(|_| self.random.chance(900)));
+            let copier = self.copier();
+            let source = source.filter(|_| self.random.chance(900) || !may_mix);
             sending.push(async move {
                 match source {
                     Some(it) => copier.copy_part(upload, number, &it.path, range).await,

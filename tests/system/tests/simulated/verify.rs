@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use http::Method;
+use ringfort_admin_api::bucket_restore::BucketRestoreRequest;
 use ringfort_admin_api::verify::{VerifyReport, VerifyRequest};
 use ringfort_gateway::Gateway;
 use ringfort_objects::verify::{VerifyError, verify_page};
@@ -145,6 +146,31 @@ fn every_version_that_lacks_a_chunk_is_named_once() {
             verify(&store.gateway, garbled).await,
             Err(VerifyError::Cursor)
         ));
+    });
+}
+
+#[test]
+fn a_rewind_puts_no_lost_version_over_a_readable_one() {
+    on_cluster(1, async |cluster| {
+        let mut store = Store::new(&cluster).await;
+        store.put("/versioned/k", CHUNKED).await;
+        store.lose_chunk("versioned", "k").await;
+        let mut request = BucketRestoreRequest {
+            to_ms: store.gateway.coordinator().environment().now_ms(),
+            ..BucketRestoreRequest::default()
+        };
+        verify(&store.gateway, only("versioned")).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        store.put("/versioned/k", INLINE).await;
+
+        let bucket = store.gateway.catalog().require_bucket("versioned").await;
+        let (bucket, objects) = (bucket.unwrap(), store.gateway.objects());
+        for is_preview in [true, false] {
+            request.is_preview = is_preview;
+            let page = objects.rewind_page(&bucket, &request, Duration::MAX, None);
+            let page = page.await.unwrap();
+            assert!(page.changes.is_empty() && page.failures[0].is_version_gone);
+        }
     });
 }
 

@@ -107,6 +107,21 @@ fn a_copy_in_parts_of_an_encrypted_source_is_encrypted() {
 }
 
 #[test]
+fn an_encrypted_source_joins_no_unencrypted_part() {
+    on_store(async |store| {
+        let client = &store.client;
+        store.put(SOURCE, S3, BYTES).await;
+        for (headers, is_refused) in [(&[][..], true), (S3, false)] {
+            let upload = client.begin(COPY, headers).await.unwrap();
+            client.put_part(&upload, 1, content(BYTES)).await.unwrap();
+            let copied = client.copy_part(&upload, 2, SOURCE, 0..BYTES).await;
+            let refusal = copied.err().map(|it| it.contains("InvalidRequest"));
+            assert_eq!(refusal, is_refused.then_some(true));
+        }
+    });
+}
+
+#[test]
 fn the_first_part_decides_the_key_of_all() {
     on_store(async |store| {
         let (client, body) = (&store.client, content(BYTES));
