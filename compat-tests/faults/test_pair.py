@@ -238,7 +238,7 @@ def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp
 
 
 @pytest.mark.parametrize(
-    "setting", ["--default-encryption=AES256", "--region=eu-west-1", "--allow-anonymous-kms", "--download-stall-timeout=1m"]
+    "setting", ["--region=eu-west-1", "--allow-anonymous-kms", "--download-stall-timeout=1m"]
 )
 def test_a_switch_waits_for_the_leaders_process_settings(tmp_path: Path, setting: str) -> None:
     more = ["--allow-any-region"]

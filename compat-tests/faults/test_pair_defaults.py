@@ -107,6 +107,35 @@ def test_a_followers_set_up_file_brings_back_nothing_that_the_leader_has_revoked
     assert error_of(lambda: follower.s3().get_bucket_policy(Bucket="data")) == (404, "NoSuchBucketPolicy")
 
 
+def restart(site: Store, *flags: str) -> None:
+    site.stop()
+    site.process.restart_argv += flags
+    site.start()
+
+
+def test_a_promotion_keeps_the_leaders_default_encryption(sites):
+    leader, follower = sites
+    pair(leader, follower)
+    restart(leader, "--default-encryption=AES256")
+    wait_until(lambda: follower.ringfort("status", codes=(0, 1)).get("protections"), "the default to follow", 60)
+    leader.stop()
+    follower.ringfort("replication", "promote", "--all")
+    assert follower.s3().put_object(Bucket="data", Key="later")["ServerSideEncryption"] == "AES256"
+
+
+def test_a_default_encryption_is_a_problem_until_the_follower_has_its_key(sites):
+    leader, follower = sites
+    leader.ringfort("kms", "create", "payroll")
+    pair(leader, follower)
+    restart(leader, "--default-encryption=aws:kms:payroll")
+    (difference,) = leader.ringfort("site", "sync", codes=(1,))["site"]["differences"]
+    assert (difference["kind"], difference["name"]) == ("refused", "--default-encryption")
+    assert "does not exist" in difference["detail"]
+    follower.ringfort("kms", "create", "payroll")
+    leader.ringfort("site", "sync")
+    assert follower.ringfort("status", codes=(0, 1))["protections"] == {"default-encryption": "aws:kms:payroll"}
+
+
 def test_an_overwrite_revives_only_what_it_names(sites):
     leader, follower = sites
     for name in ("disabled", "deleted"):

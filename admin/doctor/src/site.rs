@@ -239,7 +239,7 @@ const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
         SiteDifferenceKind::Refused,
         FindingCode::SiteRefused,
         "One site lacks all or part of these",
-        "`ringfort site show` gives the reasons. Define the missing targets, tiers or KMS keys there, then run `ringfort site sync` at the leading site.",
+        "`ringfort site show` gives the reasons. Give that site the missing targets, tiers, KMS keys or settings, then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Closed,

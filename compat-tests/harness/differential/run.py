@@ -58,12 +58,16 @@ class Run:
                 site.demand("site schedule --every 10s --keep 100")
         urls = f"http://{follower.line.address} --own-url http://{leader.line.address}"
         consent = f"--peer-admin-endpoint {follower.admin_url} --peer-admin-token-file {follower.data / 'admin-token'}"
-        leader.demand(f"site create {urls} {consent} --exclude {view.PROBED} {SETUPS[self.plan.setup]}")
+        done = leader.cli(f"site create {urls} {consent} --exclude {view.PROBED} {SETUPS[self.plan.setup]}")
+        # A follower without a default encryption takes the leader's. One with another reports that.
+        clashes = "none" not in self.plan.encryptions and len(set(self.plan.encryptions)) > 1
+        assert (done.is_ok, "--default-encryption" in done.text) == (not clashes, clashes), done.text
         self.scene.erased.clear()
 
     def settle(self) -> bool:
         """Whether the guide's two commands say that everything has arrived."""
-        return all(self.scene.leader.cli(it).is_ok for it in ("site sync", "replication show --wait"))
+        synced, waited = (self.scene.leader.cli(it) for it in ("site sync", "replication show --wait"))
+        return synced.is_ok and waited.is_ok
 
     def set_lines(self, are_up: bool) -> None:
         for site in self.sites:

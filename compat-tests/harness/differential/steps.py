@@ -64,6 +64,9 @@ def by_hand(scene: Scene, step: str, why: str) -> None:
     elif "mend what `ringfort doctor`" in step:
         mend(scene, why)
     elif "state its value" in step:
+        if shown := re.search(r"--default-encryption is (\S+) at the leader", why):
+            # The leader may have taken it from the other site.
+            scene.leader.flags["default-encryption"] = shown[1]
         scene.follower.restart_with({it: scene.leader.flags[it] for it in FLAGS if f"--{it} is " in why})
     elif rotated := re.search(r"if key/(\S+) got a new secret at the follower, rotate it here too", step):
         rotate(scene, rotated[1])

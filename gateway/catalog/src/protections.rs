@@ -13,6 +13,7 @@ use crate::{
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfort_jobs::report;
+use ringfort_kms::KeyName;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::locks::RwLock;
@@ -93,8 +94,42 @@ impl Catalog {
         let name = Protections::DEFAULT_ENCRYPTION;
         let stored = self.protections().await?;
         let text = stored.get(name).or(self.protections.given.get(name));
-        let parsed = text.map(str::parse).transpose();
-        parsed.map_err(|why| CatalogError::Invalid(format!("the store's --{name}: {why}")))
+        text.map(parse_encryption).transpose()
+    }
+
+    /// Records the default encryption of the paired site, unless this store or this process has a setting, even `none`.
+    ///
+    /// # Errors
+    /// If its key cannot be used here, or the record could not be changed.
+    #[boxed]
+    pub async fn take_default_encryption(
+        &self,
+        by: &str,
+        leader: &Protections,
+    ) -> Result<(), CatalogError> {
+        let (name, stored) = (Protections::DEFAULT_ENCRYPTION, self.protections().await?);
+        let is_own = stored.0.contains_key(name) || self.protections.given.0.contains_key(name);
+        let Some(text) = leader.get(name).filter(|_| !is_own) else {
+            return Ok(());
+        };
+        self.check_named_key(&parse_encryption(text)?).await?;
+        let mut taken = Protections::default();
+        taken.set(name, text);
+        self.change_protections(by, &taken, Protections::gaps_filled_by)
+            .await
+    }
+
+    /// Checks the KMS key that an encryption names, if it names one.
+    ///
+    /// # Errors
+    /// If this process cannot get it.
+    #[boxed]
+    pub async fn check_named_key(&self, encryption: &ManagedEncryption) -> Result<(), CatalogError> {
+        if let Some(id) = &encryption.key_id {
+            let name = KeyName::from_key_id(id).map_err(CatalogError::Kms)?;
+            self.kms().current(&name).await.map_err(CatalogError::Kms)?;
+        }
+        Ok(())
     }
 
     /// Whether this process states every stored setting of a provider. Otherwise it must not act on that provider's word.
@@ -270,6 +305,11 @@ impl Catalog {
             }
         }
     }
+}
+
+fn parse_encryption(text: &str) -> Result<ManagedEncryption, CatalogError> {
+    let refuse = |why| CatalogError::Invalid(format!("the store's --default-encryption: {why}"));
+    text.parse().map_err(refuse)
 }
 
 #[allow(clippy::unwrap_used, reason = "test code")]

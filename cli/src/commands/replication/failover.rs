@@ -103,8 +103,11 @@ pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let leads = is_of_site && site.is_some_and(|it| it.role == SiteRole::Leading);
     let obstacle = match status {
         Ok(status) => {
-            let is_meant =
-                |item: &str| bucket.is_none() || item.rsplit('/').next() == bucket.as_deref();
+            // A name without a slash concerns the whole site.
+            let is_meant = |item: &str| {
+                let named = item.rsplit_once('/').zip(bucket.as_deref());
+                named.is_none_or(|((_, name), bucket)| name == bucket)
+            };
             let mut all = status.site.iter().flat_map(|it| &it.differences);
             let found = all.find(|it| it.kind.is_problem() && is_meant(&it.name));
             found.map(|it| {

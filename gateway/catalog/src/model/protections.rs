@@ -2,7 +2,7 @@
 
 use super::compression::Compression;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Settings by the names of their flags. A setting that is absent was never stated, and one with the value [`Self::OFF`] was
 /// turned off on purpose. No value is a secret.
@@ -111,6 +111,22 @@ impl Protections {
         missing.find(|name| !given.0.contains_key(*name) && *name != Self::LDAP_ID_ATTRIBUTE)
     }
 
+    /// The settings in which these may protect less than those of the `leader` of a pair: its default encryption, and those of a
+    /// provider that both sites use. Each site may ask another server of one directory, and only a leader learns the id's attribute.
+    pub fn lacking_from<'a>(&'a self, leader: &'a Self) -> BTreeSet<&'a str> {
+        let mut shared = ProviderSettings::ALL.to_vec();
+        shared.retain(|it| self.get(it.switch).and(leader.get(it.switch)).is_some());
+        let counts = |name: &str| match name {
+            Self::DEFAULT_ENCRYPTION => leader.get(name).is_some(),
+            Self::PEOPLE_ACCOUNT => !shared.is_empty(),
+            Self::LDAP_ID_ATTRIBUTE | "ldap-url" => false,
+            _ => shared.iter().any(|it| name.starts_with(it.prefix)),
+        };
+        let names = self.0.keys().chain(leader.0.keys()).map(String::as_str);
+        let differing = names.filter(|it| counts(it) && self.get(it) != leader.get(it));
+        differing.collect()
+    }
+
     /// Why a process with the settings `given` does not act as these stored ones say, and what helps. `region` is the one that it
     /// uses. A process without S3 needs no provider.
     pub(crate) fn conflict(&self, given: &Self, region: &str, serves_s3: bool) -> Option<String> {
@@ -198,6 +214,22 @@ mod tests {
             assert_eq!(found, missing, "{given}");
         }
         assert_eq!(stored.missing_from(&of(""), ProviderSettings::OPENID), None);
+    }
+
+    #[test]
+    fn a_follower_lacks_only_what_a_promotion_would_weaken() {
+        for (leader, follower, lacking) in [
+            ("default-encryption=AES256", "", "default-encryption"),
+            ("", "default-encryption=AES256", ""),
+            ("ldap-url=a ldap-keys-last=1h region=eu", "", ""),
+            ("ldap-url=a ldap-id-attribute=uid", "ldap-url=b", ""),
+            ("ldap-url=a ldap-keys-last=1h", "ldap-url=b", "ldap-keys-last"),
+            ("ldap-url=a", "ldap-url=a people-account=b", "people-account"),
+        ] {
+            let (own, other) = (of(follower), of(leader));
+            let found = String::from_iter(own.lacking_from(&other));
+            assert_eq!(found, lacking, "{leader} and {follower}");
+        }
     }
 
     #[test]

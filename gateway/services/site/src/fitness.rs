@@ -13,7 +13,7 @@ use ringfort_admin_api::site::{SiteDifference, SiteDifferenceKind::Refused};
 use ringfort_admin_api::step::StepSite::{Follower, Leader};
 use ringfort_catalog::{CatalogError, Protections, ProviderSettings};
 use ringfort_coordinator::JOB_REPORT_EVERY;
-use ringfort_kms::{CHECK_KEYS_JOB, Freshness, KeyName};
+use ringfort_kms::{CHECK_KEYS_JOB, Freshness};
 use ringfort_objects::Objects;
 use ringfort_objects::damage::{DamageLog, VerificationPace};
 use ringfort_replication::Obstacle;
@@ -70,8 +70,8 @@ impl Sites {
             self.replicator.check_pair_links().await?;
             objections = self.inspect_peer().await?;
         }
-        // This default follows the leader, but only with the next comparison.
-        let is_default = |it: &SiteDifference| it.detail.contains(Protections::DEFAULT_COMPRESSION);
+        // The defaults follow the leader, but only with the next comparison.
+        let is_default = |it: &SiteDifference| it.detail.starts_with("--default-");
         if objections.iter().any(is_default) && self.pair().await?.pairing.is_leading {
             self.work_in_turn(Task::Compare).await?;
             objections = self.inspect_peer().await?;
@@ -175,9 +175,8 @@ impl Sites {
     /// Fails unless this process can get every KMS key of its site, and the one that the default encryption names.
     async fn check_keys(&self) -> Result<(), SiteError> {
         let (kms, failed) = (self.catalog.kms(), CatalogError::Kms);
-        if let Some(id) = (self.catalog.default_encryption().await?).and_then(|it| it.key_id) {
-            let name = KeyName::from_key_id(&id).map_err(failed)?;
-            kms.current(&name).await.map_err(failed)?;
+        if let Some(default) = self.catalog.default_encryption().await? {
+            self.catalog.check_named_key(&default).await?;
         }
         let status = kms.check(Freshness::Now).await.map_err(failed)?;
         let lacking = status.generations.into_iter().find_map(|it| it.error);

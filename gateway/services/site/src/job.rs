@@ -170,6 +170,8 @@ impl Sites {
     /// The background job. Never returns.
     #[boxed]
     pub async fn run(self) {
+        // This start may have changed the recorded settings, which no listing shows.
+        self.shared.gate.has_sent.store(true, Ordering::SeqCst);
         let job = SiteJob {
             sites: self.clone(),
             pairing: CachedPoll::default(),

@@ -14,6 +14,7 @@ mod locks;
 mod obstacles;
 mod pairing;
 mod plan;
+mod protections;
 mod protocol;
 mod receive;
 mod record;

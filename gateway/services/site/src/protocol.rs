@@ -36,8 +36,8 @@ pub(crate) const PEOPLE: &str = "people and linked groups";
 /// An empty item of this name asks the follower to undo its changes to settings. Followed by an item's name, it asks that for
 /// this item. Neither is in an inventory.
 pub(crate) const OVERWRITE: &str = "overwrite/";
-/// An item with the leader's default for new buckets. It is in no inventory, and replaces the follower's.
-pub(crate) const DEFAULT_COMPRESSION: &str = "default-compression";
+/// An item with the leader's recorded settings, in JSON. It is in no inventory.
+pub(crate) const PROTECTIONS: &str = "protections";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {

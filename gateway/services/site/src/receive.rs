@@ -7,7 +7,7 @@
 //!
 //! So a gateway may stop anywhere, for any time, and can undo nothing when it goes on.
 
-use crate::inventory::{Item, SETTINGS};
+use crate::inventory::SETTINGS;
 use crate::protocol::{self, Answer, Offer, Outcome, Purpose, Request, open_request, seal_answer};
 use crate::record::{Ledger, Pair, Pairing, Standing};
 use crate::work::{Change, Work, difference};
@@ -15,7 +15,6 @@ use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use http::HeaderMap;
 use ringfort_admin_api::site::{SiteDifferenceKind::Refused, SiteOptions};
-use ringfort_catalog::SITE_KEY_ID;
 use ringfort_catalog::skip::skip_damaged;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -169,15 +168,8 @@ impl Sites {
             self.catalog.settle_keys().await?;
         }
         self.note_leader_locks(pair, &offer.inventory).await?;
-        if let Some(Item::Settings(word)) = offer.items.get(protocol::DEFAULT_COMPRESSION)
-            && let Ok(setting) = word.parse()
-        {
-            // No fence covers this write. If a stalled gateway makes it late, the next offer corrects it.
-            skip_damaged(
-                self.catalog
-                    .set_default_compression(SITE_KEY_ID, setting)
-                    .await,
-            )?;
+        for refusal in self.follow_protections(offer).await? {
+            work.differs(refusal);
         }
         if work.waiting().next().is_none() {
             for refusal in self.refusals(offer, &own).await? {

@@ -6,7 +6,7 @@ use crate::inventory::{
 use crate::job::Task;
 use crate::kept::kept_copies;
 use crate::obstacles::all_differences;
-use crate::protocol::{DEFAULT_COMPRESSION, OVERWRITE, Offer, Outcome, Peer, Purpose};
+use crate::protocol::{OVERWRITE, Offer, Outcome, PROTECTIONS, Peer, Purpose};
 use crate::record::{Pair, Pairing, Report, Sent, Standing};
 use crate::refused::{KMS_KEYS, TIER};
 use crate::work::CHANGES_MAX;
@@ -199,12 +199,9 @@ impl Sites {
             items.insert(KMS_KEYS.to_owned(), Item::Settings(names.join("\n")));
         }
         // Revocations must not wait for this record either.
-        if let Ok(recorded) = self.catalog.stored_protections().await {
-            let word = recorded
-                .default_compression()
-                .unwrap_or_default()
-                .to_string();
-            items.insert(DEFAULT_COMPRESSION.to_owned(), Item::Settings(word));
+        if let Ok(recorded) = self.recorded_protections().await {
+            let json = serde_json::to_string(&recorded)?;
+            items.insert(PROTECTIONS.to_owned(), Item::Settings(json));
         }
         Ok(Offer {
             inventory,

@@ -208,14 +208,16 @@ impl Sites<'_> {
         Ok(())
     }
 
-    /// Each site has had its own from the start.
+    /// Each site has had its own from the start. A follower that states none must take the leader's without an operator.
     fn draw_default_encryptions(&mut self) {
         let values = [(); 2].map(|()| self.random.pick(&ailments::ENCRYPTIONS));
         self.note(&format!("the default encryptions are {values:?}"));
-        for (end, value) in self.ends.iter().zip(values) {
+        let follows = values[1] == Protections::OFF && self.cluster.world.seed.is_multiple_of(2);
+        let stating = if follows { 1 } else { 2 };
+        for (end, value) in self.ends.iter().zip(values).take(stating) {
             ailments::restart_with(end, Protections::DEFAULT_ENCRYPTION, value);
         }
-        self.may_refuse = values[0] != values[1];
+        self.may_refuse = values[0] != values[1] && !follows;
         self.workload.past.has_other_defaults = self.may_refuse;
     }
 

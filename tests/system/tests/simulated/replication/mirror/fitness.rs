@@ -54,9 +54,6 @@ async fn is_confirmed(leader: &Site) -> bool {
 #[test]
 fn each_setting_that_clients_can_see_stops_a_switch_until_both_sites_have_it() {
     let settings: [(&str, Change); _] = [
-        ("--default-encryption", |it| {
-            (it.protections).set(Protections::DEFAULT_ENCRYPTION, "AES256");
-        }),
         ("--allow-any-region", |it| it.allow_any_region = true),
         ("--region", |it| it.protections.set("region", "eu-west-1")),
         ("--ldap-keys-last", |it| {
@@ -84,6 +81,29 @@ fn each_setting_that_clients_can_see_stops_a_switch_until_both_sites_have_it() {
             sites.reverse();
             settle(sites[0]).await;
         }
+    });
+}
+
+#[test]
+fn the_default_encryption_follows_unless_the_follower_has_a_setting() {
+    const NAME: &str = Protections::DEFAULT_ENCRYPTION;
+    on_sites(false, async |here, there| {
+        let is_on = async || {
+            let gateway = there.gateway();
+            let recorded = gateway.catalog().stored_protections().await;
+            recorded.unwrap().get(NAME).is_some()
+        };
+        pair(&here, &there).await;
+        reconfigure(&here, |it| it.protections.set(NAME, "AES256")).await;
+        pass_seconds(20).await;
+        assert!(is_on().await);
+
+        reconfigure(&there, |it| it.protections.set(NAME, "none")).await;
+        pass_seconds(5).await;
+        expect_refusal(&here, &["--default-encryption is "]).await;
+        assert!(!is_on().await);
+        reconfigure(&there, |it| it.protections.set(NAME, "AES256")).await;
+        switch(&here, false).await.unwrap();
     });
 }
 
