@@ -136,6 +136,31 @@ def test_a_default_encryption_is_a_problem_until_the_follower_has_its_key(sites)
     assert follower.ringfort("status", codes=(0, 1))["protections"] == {"default-encryption": "aws:kms:payroll"}
 
 
+def test_a_replaced_revocation_stops_a_switch_until_an_operator_names_it(sites):
+    old, new = sites
+    old.ringfort("user", "create", "ann")
+    old.ringfort("group", "create", "empty")
+    old.ringfort("policy", "attach", POLICY, "--user", "ann")
+    pair(old, new)
+    settle(old)
+    new.stop()
+    old.ringfort("policy", "detach", POLICY, "--user", "ann")
+    old.stop()
+    new.start()
+    new.ringfort("replication", "promote", "--all")
+    new.ringfort("group", "add-user", "empty", "ann")
+    old.start()
+
+    item = "replaced/identity/root/user/ann"
+    for flags in ((), ("--overwrite",)):
+        assert [it["name"] for it in new.ringfort("site", "sync", *flags, codes=(1,))["site"]["differences"]] == [item]
+    for site in sites:
+        assert any(it["code"] == "site-replaced" and it["is_problem"] for it in site.ringfort("doctor", codes=(1,))["findings"])
+    refused = new.run("replication", "failover", "--all")
+    assert refused.returncode == 1 and f"--revive={item}" in refused.stderr, refused
+    new.ringfort("site", "sync", "--overwrite", f"--revive={item}")
+
+
 def test_an_overwrite_revives_only_what_it_names(sites):
     leader, follower = sites
     for name in ("disabled", "deleted"):

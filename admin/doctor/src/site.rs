@@ -179,14 +179,25 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
             false => note(*code, ABOUT, what, *remedy),
         })
     });
-    let names = site.differences.iter().map(|it| &it.name);
-    let replaced = some_of(names.filter_map(|it| it.strip_prefix(REPLACED)).collect()).map(|names| {
-        let what = format!("Both sites had changed these, and the follower's change is lost: {names}.");
-        let remedy = "If it was a revocation, repeat it at the leader. Once nothing else differs, `ringfort site sync --overwrite` ends this note.";
-        note(FindingCode::SiteReplaced, ABOUT, what, remedy)
-    });
-    let findings = stuck.into_iter().chain(differences).chain(replaced);
+    let findings = stuck.into_iter().chain(differences).chain(replaced(site));
     findings.chain(unsent_buckets(site)).collect()
+}
+
+/// The follower's changes that the leader's have replaced. If some may be revocations, only those are named.
+fn replaced(site: &SiteInfo) -> Option<Finding> {
+    let what = |kind| {
+        let found = site.differences.iter().filter(|it| it.kind == kind);
+        let names = some_of(found.filter_map(|it| it.name.strip_prefix(REPLACED)).collect())?;
+        Some(format!("Both sites had changed these, and the follower's change is lost: {names}."))
+    };
+    if let Some(what) = what(SiteDifferenceKind::Changed) {
+        let remedy = "Look up each change with `ringfort audit list` at the follower, and repeat any revocation at the leading site. Then run `ringfort site sync --overwrite` there, with `--revive replaced/ITEM` for each.";
+        let risk = "A right that was revoked may work again at both sites.";
+        return Some(problem(FindingCode::SiteReplaced, ABOUT, what, remedy).risking(risk));
+    }
+    let what = what(SiteDifferenceKind::Own)?;
+    let remedy = "If it was a revocation, repeat it at the leader. Once nothing else differs, `ringfort site sync --overwrite` ends this note.";
+    Some(note(FindingCode::SiteReplaced, ABOUT, what, remedy))
 }
 
 /// After a switch, the follower has led. So a bucket that only it has was never sent, or was created at the wrong site.
@@ -210,7 +221,8 @@ fn grace_ms(site: &SiteInfo) -> u64 {
 
 fn names_of(site: &SiteInfo, kind: SiteDifferenceKind) -> Option<String> {
     let found = site.differences.iter().filter(|it| it.kind == kind);
-    some_of(found.map(|it| it.name.as_str()).collect())
+    let names = found.map(|it| it.name.as_str());
+    some_of(names.filter(|it| !it.starts_with(REPLACED)).collect())
 }
 
 fn some_of(mut names: Vec<&str>) -> Option<String> {

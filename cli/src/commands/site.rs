@@ -444,11 +444,11 @@ fn describe(site: &SiteInfo) -> Vec<String> {
 
 fn row(difference: &SiteDifference) -> Vec<String> {
     let what = match difference.kind {
+        _ if difference.name.starts_with(REPLACED) => "replaced at the follower",
         SiteDifferenceKind::Conflict => "the follower has something else under this name",
         SiteDifferenceKind::Changed => "changed at the follower",
         SiteDifferenceKind::Refused => &difference.detail,
         SiteDifferenceKind::Closed => "no longer follows, and is kept closed",
-        _ if difference.name.starts_with(REPLACED) => "replaced at the follower",
         SiteDifferenceKind::Own => "only at the follower",
     };
     vec![

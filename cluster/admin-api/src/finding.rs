@@ -261,7 +261,7 @@ findings! {
     /// Something was changed only at the follower.
     SiteChanged = "site-changed", RemoteCopy, [], "Repeat the change at the leading site, or run `ringfort site sync --overwrite`.";
     /// Both sites had changed the same item, and the leader's change has won.
-    SiteReplaced = "site-replaced", RemoteCopy, [], "Repeat any revocation at the leader. `ringfort site sync --overwrite` ends the note.";
+    SiteReplaced = "site-replaced", RemoteCopy, [], "Repeat any revocation at the leader. `ringfort site sync --overwrite` ends the finding. For rights, add `--revive replaced/ITEM`.";
     /// The follower could not apply an identity or a setting.
     SiteRefused = "site-refused", RemoteCopy, [], "Define there what `ringfort site show` says is missing.";
     /// Some buckets no longer follow, but still hold objects.

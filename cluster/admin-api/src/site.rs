@@ -250,7 +250,7 @@ pub struct SiteDifference {
     /// Why it differs.
     pub kind: SiteDifferenceKind,
     /// Such as `key/ID`, `identity/ACCOUNT/user/NAME`, `account/NAME`, `bucket/NAME` or `settings/BUCKET`.
-    /// `replaced/ITEM`, of the kind `own`, notes that both sites had changed the item.
+    /// `replaced/ITEM` notes that both sites had changed the item. Its kind is `changed` if a revocation may be lost, or else `own`.
     pub name: String,
     /// The reason for a refusal. For a change: `deleted`, `disabled` or `edited`. Otherwise empty.
     pub detail: String,

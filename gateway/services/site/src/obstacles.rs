@@ -16,7 +16,7 @@ const OVERWRITE: &str = "That undoes the follower's changes to settings, and to 
 pub(crate) fn all_differences(outcome: Outcome) -> Vec<SiteDifference> {
     let report = outcome.report.unwrap_or_default();
     let mut all = report.differences;
-    all.retain(|it| !it.name.starts_with(REPLACED));
+    all.retain(|it| it.kind.is_problem() || !it.name.starts_with(REPLACED));
     let omitted = Vec::from_iter(outcome.refused.into_iter().filter(|it| !all.contains(it)));
     all.extend(omitted);
     // Deleting a user deletes its keys, and only a policy that nobody has can be deleted.
@@ -76,7 +76,10 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
             } else if let Some(last) = steps.last_mut() {
                 last.text += " The next try then prints the step for any other changes.";
             }
-            ("was changed at the follower", steps)
+            match name.starts_with(REPLACED) {
+                true => ("may be a revocation at the follower that this site has replaced", steps),
+                false => ("was changed at the follower", steps),
+            }
         }
         Own | Closed => {
             let manual = || Follower.manual(format!("Remove {name}."));

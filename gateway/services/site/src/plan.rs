@@ -5,13 +5,16 @@
 //! user or a role that was disabled or deleted there stays so even then.
 
 use crate::inventory::{BUCKET, Entry, SETTINGS, State};
-use ringfort_admin_api::site::SiteDifferenceKind;
+use ringfort_admin_api::site::{REPLACED, SiteDifferenceKind};
 
 /// The details of a revocation at the follower. The leader reads them, so they never change.
 pub(crate) const DELETED: &str = "deleted";
 pub(crate) const DISABLED: &str = "disabled";
 /// The detail of a refusal that only the leader can end.
 pub(crate) const LOCK_STAYS: &str = "only the follower has object lock, which nobody can turn off";
+
+/// Stands for the replaced rights that a report has no room to name.
+pub(crate) const MORE_RIGHTS: &str = "more-rights";
 
 /// All that is known of one item.
 #[derive(Clone, Copy, Default)]
@@ -90,6 +93,16 @@ pub(crate) fn replaces_change(facts: Facts) -> bool {
     is_changed && facts.leader.is_some_and(|it| Some(it.digest) != own) && !facts.overwrites
 }
 
+/// Whether a change that [`replaces_change`] finds may be a revocation that is lost.
+///
+/// Until it has led, a follower accepts only those revocations of keys and identities that no offer undoes.
+pub(crate) fn may_lose_revocation(name: &str, facts: Facts, term: u64) -> bool {
+    let is_readable = facts
+        .follower
+        .map_or(!name.starts_with(BUCKET), |it| it.state != State::Unreadable);
+    holds_rights(name) && is_readable && !facts.is_pending && (term > 1 || name.starts_with(BUCKET))
+}
+
 /// How the follower has changed an item.
 pub(crate) fn change_of(facts: Facts) -> &'static str {
     let is_off = |entry: Option<Entry>| entry.is_some_and(|it| it.state == State::Inactive);
@@ -100,9 +113,10 @@ pub(crate) fn change_of(facts: Facts) -> &'static str {
     }
 }
 
-/// Whether a change to an item can be a revocation.
+/// Whether a change to an item can be a revocation. The same goes for the note that such a change was replaced.
 pub(crate) fn holds_rights(name: &str) -> bool {
-    ["key/", "identity/", BUCKET]
+    let name = name.strip_prefix(REPLACED).unwrap_or(name);
+    ["key/", "identity/", BUCKET, MORE_RIGHTS]
         .iter()
         .any(|it| name.starts_with(it))
 }
@@ -199,6 +213,21 @@ mod tests {
                 ..facts(USER, digests, State::Plain)
             };
             assert_eq!(judge(USER, facts), expected);
+        }
+    }
+
+    #[test]
+    fn only_a_change_that_an_operator_can_have_made_may_be_a_lost_revocation() {
+        for (name, digests, state, term, expected) in [
+            (USER, [3, 2, 1], State::Plain, 2, true),
+            (USER, [3, 2, 1], State::Inactive, 1, false),
+            (USER, [3, 2, 1], State::Unreadable, 2, false),
+            ("bucket/a", [3, 2, 1], State::Plain, 1, true),
+            ("bucket/a", [1, 0, 1], State::Plain, 2, false),
+            ("settings/a", [3, 2, 1], State::Plain, 2, false),
+        ] {
+            let found = may_lose_revocation(name, facts(name, digests, state), term);
+            assert_eq!(found, expected, "{name} {digests:?} {state:?}");
         }
     }
 

@@ -9,7 +9,7 @@ use crate::record::Pairing;
 use crate::{SiteError, Sites};
 use ringfort_admin_api::failover::{Handover, RoleChange};
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
-use ringfort_admin_api::site::SiteDifferenceKind;
+use ringfort_admin_api::site::{REPLACED, SiteDifferenceKind};
 use ringfort_admin_api::step::StepSite::Leader;
 use ringfort_catalog::Bucket;
 use ringfort_replication::{Obstacle, SITE_REMOTE, refusal};
@@ -102,7 +102,7 @@ impl Sites {
         let all = self.shared.differences.lock().clone();
         let mut obstacles = Vec::new();
         for it in &all {
-            let item = it.name.strip_prefix("leader/").unwrap_or(&it.name);
+            let item = it.name.trim_start_matches("leader/").trim_start_matches(REPLACED);
             let is_meant = request.all || bucket_of(item) == bucket;
             if is_meant && !request.force && !is_kept(it, pairing.term) {
                 let account = self.account_of(item).await;

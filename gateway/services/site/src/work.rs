@@ -2,7 +2,7 @@
 
 use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest, is_check};
 use crate::kept::kept_copies;
-use crate::plan::{Facts, Verdict, change_of, judge, kind_of, replaces_change, stage};
+use crate::plan::{Facts, MORE_RIGHTS, Verdict, change_of, judge, kind_of, may_lose_revocation, replaces_change, stage};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
 use ringfort_admin_api::site::{ExistingItems, REPLACED, SiteDifference, SiteDifferenceKind};
@@ -86,7 +86,12 @@ impl<'a> Work<'a> {
         ledger: &BTreeMap<u64, u64>,
     ) -> Self {
         let mut notes = BTreeSet::from_iter(pair.pairing.report.differences.clone());
-        notes.retain(|it| it.name.starts_with(REPLACED) && !offer.undoes(REPLACED));
+        // A possible revocation must be named, which a leader with 0.6.0 cannot do.
+        let is_ended = |it: &SiteDifference| match it.kind.is_problem() {
+            true => offer.undoes(&it.name) || offer.overwrites,
+            false => offer.undoes(REPLACED),
+        };
+        notes.retain(|it| it.name.starts_with(REPLACED) && !is_ended(it));
         let mut work = Self {
             pair,
             offer,
@@ -140,10 +145,7 @@ impl<'a> Work<'a> {
             verdict @ (Verdict::Copy | Verdict::Remove) => {
                 // The first comparison has the operator's consent.
                 if self.pair.pairing.report.compared_ms.is_some() && replaces_change(facts) {
-                    let has_room = self.notes.len() < DIFFERENCES_MAX;
-                    let name = [REPLACED, if has_room { name } else { "and more" }].concat();
-                    let note = difference(SiteDifferenceKind::Own, &name, String::new());
-                    self.notes.insert(note);
+                    self.note_replaced(name, facts);
                 }
                 self.waiting.push(Change {
                     name,
@@ -160,6 +162,20 @@ impl<'a> Work<'a> {
             }
         };
         self.agree(name, agreed);
+    }
+
+    /// A note that may hide a revocation is a problem, and stops a switch.
+    fn note_replaced(&mut self, item: &str, facts: Facts) {
+        let (kind, detail, rest) = match may_lose_revocation(item, facts, self.pair.pairing.term) {
+            true => (SiteDifferenceKind::Changed, change_of(facts), MORE_RIGHTS),
+            false => (SiteDifferenceKind::Own, "", "and more"),
+        };
+        let has_room = self.notes.len() < DIFFERENCES_MAX;
+        let name = [REPLACED, if has_room { item } else { rest }].concat();
+        let is_noted = |it: &SiteDifference| it.name == name && it.kind.is_problem();
+        if !self.notes.iter().any(is_noted) {
+            self.notes.insert(difference(kind, &name, detail.to_owned()));
+        }
     }
 
     /// The changes to make now, by stage. None comes after a stage that lacks an item.

@@ -160,14 +160,20 @@ fn a_change_at_both_sites_loses_no_revocation_silently() {
                 site::SiteDifferenceKind::Changed,
                 "identity/root/user/disabled".to_owned(),
             );
-            assert_eq!(site.problems().await, [changed]);
+            let lost = (changed.0, "replaced/identity/root/user/narrowed".to_owned());
+            assert_eq!(site.problems().await, [changed, lost]);
             assert_eq!(replaced(site).await, ["identity/root/user/narrowed"]);
         }
 
         change(&there, disable()).await;
         there.sync().await;
-        assert_eq!(there.problems().await, []);
         there.gateway().sites().overwrite(&[]).await.unwrap();
+        let lost = Vec::from_iter(there.problems().await.into_iter().map(|it| it.1));
+        let expected = ["disabled", "narrowed"].map(|it| format!("replaced/identity/root/user/{it}"));
+        assert_eq!(lost, expected);
+        let why = try_switch(&there, all()).await.why.unwrap();
+        assert!(why.contains("may be a revocation"), "{why}");
+        there.gateway().sites().overwrite(&lost).await.unwrap();
         assert!(replaced(&there).await.is_empty());
     });
 }
