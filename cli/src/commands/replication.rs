@@ -368,12 +368,13 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
             }
         }
         has_faults |= faults > 0;
-        let (bucket, target) = (link.bucket, request.target);
+        let limits = link.limits().map(|it| format!("; {}", printable(&it)));
+        let (bucket, target, limits) = (link.bucket, request.target, limits.unwrap_or_default());
         if !args.admin.json {
-            outln!("{bucket} to {target}: {keys} keys compared, {faults} missing or different");
+            outln!("{bucket} to {target}: {keys} keys compared, {faults} missing or different{limits}");
         }
         reports.push(
-            json!({ "bucket": bucket, "target": target, "keys": keys, "differences": differences, "accepted": accepted }),
+            json!({ "bucket": bucket, "target": target, "rules": link.rules, "keys": keys, "differences": differences, "accepted": accepted }),
         );
     }
     if args.admin.json {

@@ -303,15 +303,19 @@ impl LinkInfo {
                 evidence.extra_keys
             ));
         }
-        if !self.rules.is_empty() && self.rules.iter().all(|it| it != ALL_OBJECTS) {
-            parts.push(format!("this covers only {}", self.rules.join(", and ")));
-        }
+        parts.extend(self.limits());
         format!(
             "{} to {}: {}",
             self.bucket,
             self.destination(),
             parts.join("; ")
         )
+    }
+
+    /// What the rules limit the copy to, in words. `None` if one of them covers all objects.
+    pub fn limits(&self) -> Option<String> {
+        let is_limited = !self.rules.is_empty() && self.rules.iter().all(|it| it != ALL_OBJECTS);
+        is_limited.then(|| format!("this covers only {}", self.rules.join(", and ")))
     }
 }
 
@@ -358,7 +362,7 @@ pub struct CompareRequest {
 /// How consecutive keys compare.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ComparePage {
-    /// How many keys either side has.
+    /// How many keys the destination has, or should have.
     pub keys: u64,
     /// The keys that differ.
     pub differences: Vec<Difference>,

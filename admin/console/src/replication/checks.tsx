@@ -85,6 +85,7 @@ export function compare(link: Link, mayAccept: boolean) {
             tone={found.faults > 0 ? "bad" : "good"}
             text={`${count(found.keys, "key")} compared, ${number(found.faults)} missing or different${found.accepted > 0 ? `, ${number(found.accepted)} accepted` : ""}.`}
           />
+          {!link.rules.includes("all objects") && <small>This covers only {link.rules.join(", and ")}.</small>}
           <FilteredTable
             label="Differences"
             rows={shown}

@@ -159,7 +159,8 @@ impl Link {
             // A key that cannot be read here counts as behind. Sending it fails too, which puts it into the retry queue.
             let kind = skip_damaged(task.difference(history, listed).await)?;
             let kind = kind.unwrap_or(Some(DifferenceKind::Current));
-            page.keys += 1;
+            // A key that the rules leave out has neither a copy nor a difference.
+            page.keys += u64::from(kind.is_some() || !listed.is_empty());
             page.differences
                 .extend(kind.map(|kind| Difference { key, kind }));
             if kind.is_some_and(DifferenceKind::is_fault) {
