@@ -53,6 +53,9 @@ pub struct Merge {
     /// The version whose lost body this one's replaces, instead of being added. Only the receiver sets it.
     #[serde(skip)]
     pub replaces: Option<Box<ObjectHead>>,
+    /// The sender's time, from the request's query. Release 0.6.0 does not send it.
+    #[serde(skip)]
+    pub sent_ms: Option<u64>,
 }
 
 impl ForeignVersion {

@@ -4,7 +4,7 @@
 //! Object locks apply to replication just as to clients. Nothing here removes or replaces a version, or weakens a retention.
 
 use super::append::Append;
-use super::locks::OWN_RETENTION;
+use super::locks::{OWN_RETENTION, covers};
 use super::pieces::is_customers;
 use super::{
     AppendError, BodyClaim, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
@@ -17,7 +17,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyWriter, IncomingChunk};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::lock::Lock;
+use ringfort_ring::register::lock::{Lock, Retention};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
@@ -118,7 +118,7 @@ impl ObjectHandle<'_> {
         let (object, chunks) = match state.head {
             Some(_) => {
                 let source = self.find(Some(&id), true).await?;
-                let locked = self.with_default_retention(lock(&source.head.extensions), 0);
+                let locked = self.with_default_retention(lock(&source.head.extensions), 0, None);
                 let (mut copy, chunks) = self.copy_version(source).await?;
                 set_lock(&mut copy.head.extensions, &locked);
                 Some((copy, chunks))
@@ -223,7 +223,8 @@ impl ObjectHandle<'_> {
             }
         }
 
-        let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
+        let sent_ms = version.merge.as_ref().and_then(|it| it.sent_ms);
+        let locked = self.with_default_retention(lock(&extensions), version.modified_ms, sent_ms);
         if self.actor.is_peer_site() && locked != lock(&extensions) {
             extensions.set(OWN_RETENTION, locked.retention.as_ref());
         }
@@ -240,7 +241,10 @@ impl ObjectHandle<'_> {
     ///
     /// The retention period starts now, because counting from an old `modified_ms` would end the period early. If `modified_ms`
     /// lies in the future, the period starts then.
-    fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
+    ///
+    /// A governance default replaces a compliance retention only if that has ended by the sender's time, `sent_ms`, too. A clock
+    /// that is ahead here would otherwise weaken it for good.
+    fn with_default_retention(&self, mut locked: Lock, modified_ms: u64, sent_ms: Option<u64>) -> Lock {
         // Skip the default if the sender is our failover partner, and this bucket's lock settings were copied from there. The
         // sender has then already applied the default to every object that should have it.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
@@ -248,8 +252,9 @@ impl ObjectHandle<'_> {
             && !is_applied
         {
             let begun = object_lock::begin(&default, self.now_ms().max(modified_ms));
-            let running = locked.retention.filter(|it| it.until_ms > self.now_ms());
-            locked.retention = running.or(Some(begun));
+            let earlier_ms = self.now_ms().min(sent_ms.unwrap_or(u64::MAX));
+            let stays = |it: &Retention| it.until_ms > self.now_ms() || !covers(Some(begun), Some(*it), earlier_ms);
+            locked.retention = locked.retention.filter(stays).or(Some(begun));
         }
         locked
     }

@@ -63,7 +63,10 @@ pub async fn receive(
             let versions = versions.await?;
             encode(&versions.iter().map(VersionEntry::from).collect::<Vec<_>>())
         }
-        Message::Object(place, replica) => {
+        Message::Object(mut place, replica) => {
+            if let Some(merge) = &mut place.merge {
+                merge.sent_ms = query.get("sent-ms").and_then(|it| it.parse().ok());
+            }
             let (version, mut body) = (place.parse()?, PartlyReadBody(Some(rest), body));
             let received = object.receive_object(&version, &replica, &mut body);
             encode(&received.await?)

@@ -43,10 +43,12 @@ impl Link {
             body.unwrap_or_else(|| Payload::of("")),
         );
         let (length, digest) = (encoded.len().to_string(), blake3::hash(&encoded).to_hex());
+        let now_ms = self.now_ms().to_string();
         let mut query = vec![
             (REPLICA_PARAMETER, operation.name()),
             ("length", length.as_str()),
             ("digest", digest.as_str()),
+            ("sent-ms", now_ms.as_str()),
         ];
         query.extend(revision.as_deref().map(|it| (crate::SITE_REVISION, it)));
         query.extend(origin.as_deref().map(|it| (crate::SITE_BUCKET, it)));

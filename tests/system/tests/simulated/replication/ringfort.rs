@@ -208,6 +208,25 @@ fn replicas_get_the_default_retention() {
 }
 
 #[test]
+fn a_destination_whose_clock_is_ahead_weakens_no_retention() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        let default = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+            <Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+        there.send("PUT /bucket?object-lock", default).await;
+        there.cluster.set_clocks(600_000);
+        let soon = ringfort_s3::time::iso8601(here.now_ms() + 300_000);
+        let lock = [
+            ("x-amz-object-lock-mode", "COMPLIANCE"),
+            ("x-amz-object-lock-retain-until-date", soon.as_str()),
+        ];
+        here.send_with("PUT /bucket/key", &lock, "x").await;
+        here.catch_up().await;
+        assert_eq!(there.header("key", lock[0].0).await, "COMPLIANCE");
+    });
+}
+
+#[test]
 fn a_snapshot_at_the_destination_outlasts_a_replicated_deletion() {
     on_sites(false, async |here, there| {
         here.define_remote("root", true).await;
