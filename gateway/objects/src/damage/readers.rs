@@ -75,7 +75,8 @@ impl Objects {
     }
 
     /// The keys and ids of a bucket's versions whose bodies are lost: about a thousand open losses, and as many accepted ones. The
-    /// flag says whether it has met a suspected loss too.
+    /// flag says whether it has met other open damage that may make a version unreadable. Without `may_mend`, no version is
+    /// named, and lost bodies count as such damage.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -83,28 +84,34 @@ impl Objects {
     pub async fn lost_bodies(
         &self,
         bucket: &str,
+        may_mend: bool,
     ) -> Result<(Vec<(String, String)>, bool), CatalogError> {
         let log = DamageLog::new(self.clone(), VerificationPace::default());
-        let (mut lost, mut has_suspects) = (Vec::new(), false);
+        let (mut lost, mut has_more) = (Vec::new(), false);
         for is_accepted in [false, true] {
             let mut query = DamageQuery::default();
             (query.bucket, query.is_accepted) = (Some(bucket.to_owned()), is_accepted);
             let count_max = lost.len() + LOSSES_LISTED;
             loop {
-                let mut page = log.list(&query).await?;
-                has_suspects |= (page.versions.iter()).any(|it| it.cause == DamageCause::Suspected);
-                let is_of_body =
-                    |it| matches!(it, DamageCause::BodyLost | DamageCause::TieredBodyLost);
-                page.versions
-                    .retain(|it| is_of_body(it.cause) && it.subject != METADATA);
-                lost.extend(page.versions.into_iter().map(|it| (it.key, it.version_id)));
+                let page = log.list(&query).await?;
+                for it in page.versions {
+                    match it.cause {
+                        DamageCause::BodyLost | DamageCause::TieredBodyLost
+                            if may_mend && it.subject != METADATA =>
+                        {
+                            lost.push((it.key, it.version_id));
+                        }
+                        DamageCause::WrongParity => {}
+                        _ => has_more |= !is_accepted,
+                    }
+                }
                 query.cursor = page.next;
                 if query.cursor.is_none() || lost.len() >= count_max {
                     break;
                 }
             }
         }
-        Ok((lost, has_suspects))
+        Ok((lost, has_more))
     }
 }
 

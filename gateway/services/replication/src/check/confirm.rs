@@ -202,7 +202,7 @@ impl Replicator {
         if link.is_pair() && !self.mirror_record(name).await?.has_acls {
             return self.copy_link_again(name).await;
         }
-        if link.is_pair() {
+        if !link.is_plain() {
             link.mend_copies().await?;
         }
         let mut after = check.cursor().map(str::to_owned);

@@ -7,44 +7,48 @@ use crate::link::reason::SyncReason;
 use crate::protocol::message::Message;
 use crate::receive::request::MALFORMED;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::skip::skip_damaged;
+use ringfort_objects::damage::LoggedDamage;
 use ringfort_remote::RemoteError::Refused;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
-const SUSPECTED: &str = "versions may be damaged there: run `ringfort damage check` at that site";
+const DAMAGED_THERE: &str = "versions may be damaged there: run `ringfort damage check` at that site, and follow `damage list`";
+const DAMAGED_AT_BOTH: &str = "the follower has lost a body that is damaged here too: follow `ringfort damage list` here";
 
 impl Link {
-    /// Fails if a body that this site can read has not arrived, or while the follower suspects a loss. The other bodies are sent
-    /// all the same.
+    /// Fails if a lost body has not arrived, or while the destination has other damage. The other bodies are sent all the same.
+    /// Only the paired site gets any.
     #[boxed]
     pub(crate) async fn mend_copies(&self) -> Result<(), ReplicationError> {
         let checkup = Message::Checkup(self.bucket.lists_milliseconds());
-        let answer = self.call::<(Vec<(ObjectKey, String)>, bool)>("test", checkup, None);
-        let (lost, has_suspects) = match answer.await {
+        // The remote's rights may be limited to a rule's prefix.
+        let rule = (self.rules.rules_to(&self.destination)).find(|it| !it.prefix().is_empty());
+        let key = rule.map_or("test", |it| it.prefix());
+        let answer = self.call::<(Vec<(ObjectKey, String)>, bool)>(key, checkup, None);
+        let (lost, has_damage) = match answer.await {
             // Release 0.6.0 does not know the message. No planned switch goes to such a site.
             Err(ReplicationError::Remote(Refused { message, .. })) if message == MALFORMED => {
                 return Ok(());
             }
             lost => lost?,
         };
-        let mut outcome = match has_suspects {
-            true => Err(ReplicationError::invalid(SUSPECTED)),
+        let mut outcome = match has_damage {
+            true => Err(ReplicationError::invalid(DAMAGED_THERE)),
             false => Ok(()),
         };
         for (key, id) in lost {
             let work = KeyWork::new(key, SyncReason::Check);
             let sent = KeyTask::new(self, &work).send_again(id).await;
-            outcome = outcome.and(skip_damaged(sent).map(drop));
+            outcome = outcome.and(sent);
         }
         outcome
     }
 }
 
 impl KeyTask<'_> {
-    /// Does nothing if the version is gone here, or damaged too.
+    /// Does nothing if the version is gone here, or an operator has accepted its loss here.
     #[boxed]
     async fn send_again(&self, id: String) -> Result<(), ReplicationError> {
         let (link, object) = (self.link, self.object());
@@ -53,8 +57,10 @@ impl KeyTask<'_> {
             return Ok(());
         };
         let (bucket, head) = (link.bucket.reference.id, &version.head);
-        if (link.objects.logged_damage(bucket, object.key, head).await?).is_some() {
-            return Ok(());
+        match link.objects.logged_damage(bucket, object.key, head).await? {
+            Some(LoggedDamage::Accepted) => return Ok(()),
+            Some(LoggedDamage::Open(_)) => return Err(ReplicationError::invalid(DAMAGED_AT_BOTH)),
+            None => {}
         }
         let place = (id.as_str(), head.modified_ms);
         let replica = Box::new(object.describe_replica(&mut version).await?);

@@ -69,7 +69,7 @@ pub(crate) enum Message {
     /// Names versions of any keys. Answered with the [`ReplicaAcl`] of each, if it is an object.
     ReadAcls(Vec<(ObjectKey, String)>),
     /// Whether the sender's bucket lists milliseconds. Answered with the keys and ids of versions whose bodies the receiver has lost,
-    /// and whether it suspects more.
+    /// and whether it has other damage. Only the paired site learns keys.
     Checkup(bool),
     /// Names such a version, and is followed by its body as `Object` is. The answer is empty.
     Mend(String, Box<ReplicaObject>),
@@ -185,9 +185,9 @@ impl Message {
             | Self::Views(..)
             | Self::HasRoom
             | Self::ReadAcls(_)
-            | Self::Checkup(_)
             | Self::Mend(..) => true,
             Self::List(_)
+            | Self::Checkup(_)
             | Self::Labels { .. }
             | Self::Remove(..)
             | Self::Reinstate { .. }

@@ -96,8 +96,11 @@ pub async fn receive(
             encode(&describe_heads(objects, object.bucket, &names, acl).await?)
         }
         Message::Checkup(lists_ms) => {
-            catalog.copy_precision(object.bucket, lists_ms).await?;
-            encode(&objects.lost_bodies(object.bucket.name.as_str()).await?)
+            if is_paired {
+                catalog.copy_precision(object.bucket, lists_ms).await?;
+            }
+            let name = object.bucket.name.as_str();
+            encode(&objects.lost_bodies(name, is_paired).await?)
         }
         Message::Mend(id, replica) => {
             let (id, mut body) = (VersionId::parse(&id)?, PartlyReadBody(Some(rest), body));

@@ -305,9 +305,23 @@ fn a_body_that_both_sites_have_lost_stops_a_switch_until_the_follower_accepts_th
         for site in [&here, &there] {
             lose_body(site, "key", None).await;
         }
+        assert!(!is_confirmed(&here).await);
         expect_refusal(&here, &["ringfort damage list"]).await;
         accept_losses(&there).await;
         switch(&here, false).await.unwrap();
+    });
+}
+
+#[test]
+fn a_lost_body_is_not_confirmed_outside_a_pair_either() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", &"x".repeat(200_000)).await;
+        here.replicate(rule()).await;
+        assert!(is_confirmed(&here).await);
+        lose_body(&there, "key", None).await;
+        assert!(!is_confirmed(&here).await);
+        accept_losses(&there).await;
+        assert!(is_confirmed(&here).await);
     });
 }
 
