@@ -237,9 +237,7 @@ def test_a_copy_with_a_customer_key_is_discarded_once_its_owner_has_saved_it(tmp
         assert "Versions" not in second.s3().list_object_versions(Bucket=BUCKET)
 
 
-@pytest.mark.parametrize(
-    "setting", ["--region=eu-west-1", "--allow-anonymous-kms", "--download-stall-timeout=1m"]
-)
+@pytest.mark.parametrize("setting", ["--region=eu-west-1", "--allow-anonymous-kms", "--download-stall-timeout=1m"])
 def test_a_switch_waits_for_the_leaders_process_settings(tmp_path: Path, setting: str) -> None:
     more = ["--allow-any-region"]
     with (

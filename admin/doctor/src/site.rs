@@ -187,8 +187,14 @@ pub fn diagnose(site: &SiteInfo) -> Vec<Finding> {
 fn replaced(site: &SiteInfo) -> Option<Finding> {
     let what = |kind| {
         let found = site.differences.iter().filter(|it| it.kind == kind);
-        let names = some_of(found.filter_map(|it| it.name.strip_prefix(REPLACED)).collect())?;
-        Some(format!("Both sites had changed these, and the follower's change is lost: {names}."))
+        let names = some_of(
+            found
+                .filter_map(|it| it.name.strip_prefix(REPLACED))
+                .collect(),
+        )?;
+        Some(format!(
+            "Both sites had changed these, and the follower's change is lost: {names}."
+        ))
     };
     if let Some(what) = what(SiteDifferenceKind::Changed) {
         let remedy = "Look up each change with `ringfort audit list` at the follower, and repeat any revocation at the leading site. Then run `ringfort site sync --overwrite` there, with `--revive replaced/ITEM` for each.";

@@ -371,7 +371,9 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
         let limits = link.limits().map(|it| format!("; {}", printable(&it)));
         let (bucket, target, limits) = (link.bucket, request.target, limits.unwrap_or_default());
         if !args.admin.json {
-            outln!("{bucket} to {target}: {keys} keys compared, {faults} missing or different{limits}");
+            outln!(
+                "{bucket} to {target}: {keys} keys compared, {faults} missing or different{limits}"
+            );
         }
         reports.push(
             json!({ "bucket": bucket, "target": target, "rules": link.rules, "keys": keys, "differences": differences, "accepted": accepted }),

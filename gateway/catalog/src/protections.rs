@@ -124,7 +124,10 @@ impl Catalog {
     /// # Errors
     /// If this process cannot get it.
     #[boxed]
-    pub async fn check_named_key(&self, encryption: &ManagedEncryption) -> Result<(), CatalogError> {
+    pub async fn check_named_key(
+        &self,
+        encryption: &ManagedEncryption,
+    ) -> Result<(), CatalogError> {
         if let Some(id) = &encryption.key_id {
             let name = KeyName::from_key_id(id).map_err(CatalogError::Kms)?;
             self.kms().current(&name).await.map_err(CatalogError::Kms)?;

@@ -223,8 +223,16 @@ mod tests {
             ("", "default-encryption=AES256", ""),
             ("ldap-url=a ldap-keys-last=1h region=eu", "", ""),
             ("ldap-url=a ldap-id-attribute=uid", "ldap-url=b", ""),
-            ("ldap-url=a ldap-keys-last=1h", "ldap-url=b", "ldap-keys-last"),
-            ("ldap-url=a", "ldap-url=a people-account=b", "people-account"),
+            (
+                "ldap-url=a ldap-keys-last=1h",
+                "ldap-url=b",
+                "ldap-keys-last",
+            ),
+            (
+                "ldap-url=a",
+                "ldap-url=a people-account=b",
+                "people-account",
+            ),
         ] {
             let (own, other) = (of(follower), of(leader));
             let found = String::from_iter(own.lacking_from(&other));

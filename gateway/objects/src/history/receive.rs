@@ -244,7 +244,12 @@ impl ObjectHandle<'_> {
     ///
     /// A governance default replaces a compliance retention only if that has ended by the sender's time, `sent_ms`, too. A clock
     /// that is ahead here would otherwise weaken it for good.
-    fn with_default_retention(&self, mut locked: Lock, modified_ms: u64, sent_ms: Option<u64>) -> Lock {
+    fn with_default_retention(
+        &self,
+        mut locked: Lock,
+        modified_ms: u64,
+        sent_ms: Option<u64>,
+    ) -> Lock {
         // Skip the default if the sender is our failover partner, and this bucket's lock settings were copied from there. The
         // sender has then already applied the default to every object that should have it.
         let is_applied = self.actor.is_peer_site() && self.bucket.pairing.has_leader_lock;
@@ -253,7 +258,9 @@ impl ObjectHandle<'_> {
         {
             let begun = object_lock::begin(&default, self.now_ms().max(modified_ms));
             let earlier_ms = self.now_ms().min(sent_ms.unwrap_or(u64::MAX));
-            let stays = |it: &Retention| it.until_ms > self.now_ms() || !covers(Some(begun), Some(*it), earlier_ms);
+            let stays = |it: &Retention| {
+                it.until_ms > self.now_ms() || !covers(Some(begun), Some(*it), earlier_ms)
+            };
             locked.retention = locked.retention.filter(stays).or(Some(begun));
         }
         locked

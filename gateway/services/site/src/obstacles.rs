@@ -77,7 +77,10 @@ pub(crate) fn explain(difference: &SiteDifference, all: &[SiteDifference]) -> (S
                 last.text += " The next try then prints the step for any other changes.";
             }
             match name.starts_with(REPLACED) {
-                true => ("may be a revocation at the follower that this site has replaced", steps),
+                true => (
+                    "may be a revocation at the follower that this site has replaced",
+                    steps,
+                ),
                 false => ("was changed at the follower", steps),
             }
         }

@@ -97,9 +97,9 @@ pub(crate) fn replaces_change(facts: Facts) -> bool {
 ///
 /// Until it has led, a follower accepts only those revocations of keys and identities that no offer undoes.
 pub(crate) fn may_lose_revocation(name: &str, facts: Facts, term: u64) -> bool {
-    let is_readable = facts
-        .follower
-        .map_or(!name.starts_with(BUCKET), |it| it.state != State::Unreadable);
+    let is_readable = facts.follower.map_or(!name.starts_with(BUCKET), |it| {
+        it.state != State::Unreadable
+    });
     holds_rights(name) && is_readable && !facts.is_pending && (term > 1 || name.starts_with(BUCKET))
 }
 

@@ -102,7 +102,10 @@ impl Sites {
         let all = self.shared.differences.lock().clone();
         let mut obstacles = Vec::new();
         for it in &all {
-            let item = it.name.trim_start_matches("leader/").trim_start_matches(REPLACED);
+            let item = it
+                .name
+                .trim_start_matches("leader/")
+                .trim_start_matches(REPLACED);
             let is_meant = request.all || bucket_of(item) == bucket;
             if is_meant && !request.force && !is_kept(it, pairing.term) {
                 let account = self.account_of(item).await;

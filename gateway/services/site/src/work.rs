@@ -2,7 +2,10 @@
 
 use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest, is_check};
 use crate::kept::kept_copies;
-use crate::plan::{Facts, MORE_RIGHTS, Verdict, change_of, judge, kind_of, may_lose_revocation, replaces_change, stage};
+use crate::plan::{
+    Facts, MORE_RIGHTS, Verdict, change_of, judge, kind_of, may_lose_revocation, replaces_change,
+    stage,
+};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
 use ringfort_admin_api::site::{ExistingItems, REPLACED, SiteDifference, SiteDifferenceKind};
@@ -174,7 +177,8 @@ impl<'a> Work<'a> {
         let name = [REPLACED, if has_room { item } else { rest }].concat();
         let is_noted = |it: &SiteDifference| it.name == name && it.kind.is_problem();
         if !self.notes.iter().any(is_noted) {
-            self.notes.insert(difference(kind, &name, detail.to_owned()));
+            self.notes
+                .insert(difference(kind, &name, detail.to_owned()));
         }
     }
 

@@ -15,7 +15,8 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 const DAMAGED_THERE: &str = "versions may be damaged there: run `ringfort damage check` at that site, and follow `damage list`";
-const DAMAGED_AT_BOTH: &str = "the follower has lost a body that is damaged here too: follow `ringfort damage list` here";
+const DAMAGED_AT_BOTH: &str =
+    "the follower has lost a body that is damaged here too: follow `ringfort damage list` here";
 
 impl Link {
     /// Fails if a lost body has not arrived, or while the destination has other damage. The other bodies are sent all the same.

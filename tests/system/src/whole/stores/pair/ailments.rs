@@ -81,7 +81,11 @@ pub(super) async fn copy_settings([leader, follower]: [&End; 2], why: &str) -> R
         let is_shown = |it: &&str| why.contains(&format!("--{name} is {it} at the leader"));
         let shown = values.iter().copied().find(is_shown);
         let own = value_at(leader, name);
-        restart_with(follower, name, own.as_deref().or(shown).unwrap_or(values[0]));
+        restart_with(
+            follower,
+            name,
+            own.as_deref().or(shown).unwrap_or(values[0]),
+        );
     }
     sleep(NOTICED_WITHIN).await;
     Ok(())

@@ -169,7 +169,8 @@ fn a_change_at_both_sites_loses_no_revocation_silently() {
         there.sync().await;
         there.gateway().sites().overwrite(&[]).await.unwrap();
         let lost = Vec::from_iter(there.problems().await.into_iter().map(|it| it.1));
-        let expected = ["disabled", "narrowed"].map(|it| format!("replaced/identity/root/user/{it}"));
+        let expected =
+            ["disabled", "narrowed"].map(|it| format!("replaced/identity/root/user/{it}"));
         assert_eq!(lost, expected);
         let why = try_switch(&there, all()).await.why.unwrap();
         assert!(why.contains("may be a revocation"), "{why}");
