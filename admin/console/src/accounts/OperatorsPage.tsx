@@ -24,6 +24,7 @@ import {
   OPERATORS,
   type Operator,
   READ_ONLY,
+  resumableCreation,
   setRights,
 } from "./operators";
 
@@ -150,7 +151,8 @@ async function createKey(user: string) {
   );
 }
 
-const create = () =>
+function create() {
+  const createUser = resumableCreation();
   openAction({
     title: "Create an operator",
     submit: "Create",
@@ -163,11 +165,12 @@ const create = () =>
     command: (values) => command("create", values.text("name").trim() || "NAME", values),
     async onSubmit(values) {
       const [name, rights] = [values.text("name").trim(), chosenRights(values)];
-      await changeOperators({ change: "create-user", name });
+      await createUser(name);
       await setRights(name, rights);
       await createKey(name);
     },
   });
+}
 
 function menu({ name, inline, access_keys, is_disabled }: Operator) {
   const verb = is_disabled ? "Enable" : "Disable";

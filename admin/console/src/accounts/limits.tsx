@@ -1,7 +1,7 @@
 // The dialogs for quotas and rate limits, which accounts, buckets and keys share.
 
 import { admin, type Received, unwrap } from "../api/admin";
-import { shown } from "../api/shown";
+import { cache } from "../api/cache";
 import { ringfort } from "../lib/command";
 import { bytes, count, exactBytes } from "../lib/format";
 import { given, givenBytes, shownBytes } from "../services/fields";
@@ -13,7 +13,6 @@ type Quota = Received<"QuotaInfo">;
 type RateLimit = Received<"RateLimitInfo">;
 
 type Holder = "account" | "bucket" | "key";
-type Limited = { name: string; access_key?: string; quota?: Quota; rate_limit: RateLimit };
 
 const KINDS = {
   quota: { title: "Quota", verb: "quota", unit: "objects", count: "Objects", min: 0, size: "Size" },
@@ -36,38 +35,36 @@ const COVERS = {
 export function editQuota(of: "account" | "bucket", name: string, quota: Quota) {
   const effect = "Writes beyond the quota are refused. Nothing is deleted.";
   const route = of === "account" ? "/admin/v1/accounts/{name}/quota" : "/admin/v1/buckets/{name}/quota";
-  ask("quota", of, name, effect, [quota.objects, quota.bytes], ([objects, bytes]) =>
-    unwrap(admin.PUT(route, { params: { path: { name } }, body: { objects, bytes } })),
+  ask("quota", of, name, effect, [quota.objects, quota.bytes], ([objects, bytes], headers) =>
+    unwrap(admin.PUT(route, { params: { path: { name } }, body: { objects, bytes }, headers })),
   );
 }
 
 export function editRateLimit(of: Holder, name: string, limit: RateLimit) {
   const effect = `${COVERS[of]} Each gateway counts alone: with three behind a load balancer, set a third of the total.`;
-  ask("rate_limit", of, name, effect, [limit.requests, limit.bytes], ([requests, bytes]) => {
-    const body = { requests, bytes };
-    if (of === "key") return unwrap(admin.PUT("/admin/v1/keys/{id}/limit", { params: { path: { id: name } }, body }));
+  ask("rate_limit", of, name, effect, [limit.requests, limit.bytes], ([requests, bytes], headers) => {
+    const sent = { body: { requests, bytes }, headers };
+    if (of === "key")
+      return unwrap(admin.PUT("/admin/v1/keys/{id}/limit", { params: { path: { id: name } }, ...sent }));
     const route = of === "account" ? "/admin/v1/accounts/{name}/limit" : "/admin/v1/buckets/{name}/limit";
-    return unwrap(admin.PUT(route, { params: { path: { name } }, body }));
+    return unwrap(admin.PUT(route, { params: { path: { name } }, ...sent }));
   });
 }
 
 /** `null` is no limit. */
 type Pair = [count: number | null, bytes: number | null];
-type Save = (limits: Pair) => Promise<unknown>;
+type Save = (limits: Pair, headers: Record<string, string>) => Promise<unknown>;
 
 function ask(kind: keyof typeof KINDS, of: Holder, name: string, effect: string, stored: Pair, save: Save) {
   const { title, verb, unit, count, min, size } = KINDS[kind];
   const [storedCount, storedSize] = [stored[0]?.toString(), stored[1] === null ? "" : exactBytes(stored[1])];
-  const inList = (list: Record<string, Limited[]>) => list[`${of}s`]?.find((it) => (it.access_key ?? it.name) === name);
+  // `JSON.stringify` would round the last digits of a very large number.
+  const [seenCount, seenSize] = stored.map((it) => (it === null ? null : BigInt(it)));
   const flags = (it: FormValues) => ({ [unit]: given(it, "count") ?? "none", bytes: shownBytes(it, "size") ?? "none" });
   openAction({
     title: `${title} of ${name}`,
     submit: "Save",
     effect,
-    replaces:
-      of === "bucket"
-        ? shown<Limited>(["bucket", name], (it) => it[kind])
-        : shown<Record<string, Limited[]>>([`${of}s`], (list) => inList(list)?.[kind]),
     fields: (
       <div className="fields">
         <Field label={count} name="count" placeholder="No limit" type="number" min={min} defaultValue={storedCount} />
@@ -75,8 +72,12 @@ function ask(kind: keyof typeof KINDS, of: Holder, name: string, effect: string,
       </div>
     ),
     command: (values) => ringfort(`${of} ${verb}`, [name], flags(values)),
-    onSubmit: async (it) =>
-      save([given(it, "count") ? Number(it.text("count")) : null, givenBytes(it, "size") ?? null]),
+    async onSubmit(it) {
+      const headers = { "x-ringfort-replaces": `{"${unit}":${seenCount},"bytes":${seenSize}}` };
+      await save([given(it, "count") ? Number(it.text("count")) : null, givenBytes(it, "size") ?? null], headers);
+      // The next form must start from the new value.
+      await cache.refetchQueries({ queryKey: of === "bucket" ? [of, name] : [`${of}s`], type: "active" });
+    },
   });
 }
 

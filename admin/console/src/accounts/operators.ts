@@ -1,6 +1,7 @@
 // Operators are users of one account. As with `ringfort operator`, one inline policy holds their rights.
 
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
+import { hasStatus } from "../api/error";
 
 export const OPERATORS = "ringfort:operators";
 export const ALL_RIGHTS = "admin:*";
@@ -15,6 +16,21 @@ export const listOperators = () => unwrap(admin.GET("/admin/v1/identities/{accou
 
 export const changeOperators = (body: Schemas["IdentityChange"]) =>
   unwrap(admin.POST("/admin/v1/identities/{account}", { params, body }));
+
+/** Creates the users of one dialog. Its retry goes on with a user that it has created, or may have and that is still bare. */
+export function resumableCreation() {
+  const attempts = new Map<string, "created" | "unanswered">();
+  const isBare = (it: Operator) => describeRights(it) === "None" && it.access_keys.length === 0;
+  return async (name: string) => {
+    if (attempts.get(name) === "created") return;
+    await changeOperators({ change: "create-user", name }).catch(async (error) => {
+      if (!hasStatus(error, 400, 403, 409)) attempts.set(name, "unanswered");
+      const users = hasStatus(error, 409) && attempts.has(name) ? (await listOperators()).users : [];
+      if (!users.some((it) => it.name === name && isBare(it))) throw error;
+    });
+    attempts.set(name, "created");
+  };
+}
 
 export function setRights(user: string, Action: string[]) {
   const document = JSON.stringify({ Version: "2012-10-17", Statement: { Effect: "Allow", Action, Resource: "*" } });

@@ -1,5 +1,5 @@
-// No action overwrites a change that its page has not seen. A bucket's settings and IAM's policies have conditional writes. For the
-// rest, a form reads its value again just before it writes.
+// No action overwrites a change that its page has not seen. A form reads its value again just before it writes. Where the
+// server has a conditional write, the form takes its condition before that read, which leaves no gap.
 
 import type { QueryKey } from "@tanstack/react-query";
 import { cache } from "./cache";

@@ -1,9 +1,9 @@
 // Access control lists: whether a bucket has them, and those of the bucket and of its objects.
 
 import { useQuery } from "@tanstack/react-query";
-import { shown } from "../api/shown";
+import { type Shown, shown } from "../api/shown";
 import { type ObjectRef, s3, s3Xml } from "../s3/request";
-import { ownership, replaceSetting, useSetting } from "../s3/settings";
+import { ifSameDocument, ifSameGeneration, ownership, replaceSetting, useSetting } from "../s3/settings";
 import { all, text } from "../s3/xml";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
@@ -65,14 +65,13 @@ export function AclCard({ bucket, object }: { bucket: string; object?: ObjectRef
       })),
   });
   if (!isShown) return null;
-  const replace = () =>
+  async function save(guard: Shown, acl: string) {
+    const condition = await (object ? ifSameDocument(`Get${name}`, object, "acl") : ifSameGeneration(bucket));
+    await guard(() => s3("PUT", `Put${name}`, target, { query, headers: { ...condition, "x-amz-acl": acl } }));
+  }
+  const replace = (guard: Shown) =>
     openDialog(
-      <FormDialog
-        title="Replace the ACL"
-        submit="Replace"
-        replaces={shown(["acl", target])}
-        onSubmit={(values) => s3("PUT", `Put${name}`, target, { query, headers: { "x-amz-acl": values.text("acl") } })}
-      >
+      <FormDialog title="Replace the ACL" submit="Replace" onSubmit={(values) => save(guard, values.text("acl"))}>
         <Notice tone="warn">All present grants are lost.</Notice>
         <Select
           label="Access"
@@ -84,8 +83,9 @@ export function AclCard({ bucket, object }: { bucket: string; object?: ObjectRef
         />
       </FormDialog>,
     );
+  const open = () => replace(shown(["acl", target]));
   return (
-    <Card title="Access control list" actions={may(`Put${name}`) && <Button onPress={replace}>Replace</Button>}>
+    <Card title="Access control list" actions={may(`Put${name}`) && <Button onPress={open}>Replace</Button>}>
       <Loaded query={grants}>
         {(list) => (
           <div className="row">

@@ -1,4 +1,3 @@
-import { useRef } from "react";
 import { bytes, count, duration } from "../lib/format";
 import { useSession } from "../session/session";
 import { openAction } from "../ui/Action";
@@ -15,9 +14,8 @@ export function Moves({ status: { replication } }: { status: Status }) {
   const { is_balancing_paused: isPaused, bytes_per_s } = replication;
   // A plan without changes is what is left to move, as in `ringfort status`.
   const left = useLive("moves", () => planLayout(), 5000).data;
-  const most = useRef(0);
-  most.current = left?.replicas ? Math.max(most.current, left.replicas) : 0;
   if (!left || (left.replicas === 0 && !isPaused)) return null;
+  const moved = left.replicas_moved;
   const verb = isPaused ? "Resume" : "Pause";
   const toggle = () =>
     openAction({
@@ -33,9 +31,7 @@ export function Moves({ status: { replication } }: { status: Status }) {
       summary={`${count(left.partitions, "partition")} still to move: ${bytes(left.bytes)}, about ${duration(left.seconds)}. Now at ${bytes(bytes_per_s)}/s.`}
       actions={can("ChangeLayout") && <Button onPress={toggle}>{verb}</Button>}
     >
-      {left.replicas > 0 && (
-        <Bar label="Moved since this page was opened" value={most.current - left.replicas} total={most.current} />
-      )}
+      {left.replicas > 0 && <Bar label="Replicas moved" value={moved} total={moved + left.replicas} />}
     </Card>
   );
 }

@@ -54,7 +54,7 @@ export function ObjectTable({ bucket, prefix, deleted, entries, order, onSort }:
 
   /** Each action takes those of the entries that it applies to, and is `false` if there are none. */
   function actionsOn(chosen: Entry[]) {
-    const existing = chosen.filter(({ kind }) => kind !== "marker");
+    const existing = chosen.filter(({ isDeleted }) => !isDeleted);
     const restorable = deleted ? chosen.filter(({ kind }) => kind !== "object") : [];
     const props = { bucket, prefix, entries: existing, onDone: () => setKeys([]) };
     const open = (dialog: ReactNode) => existing.length > 0 && (() => openDialog(dialog));
@@ -116,7 +116,8 @@ export function ObjectTable({ bucket, prefix, deleted, entries, order, onSort }:
             title: "Size",
             sort: sortBy("-size", "size"),
             kind: "number",
-            cell: ({ kind, size }) => (kind === "marker" ? <Badge>Deleted</Badge> : kind === "object" && bytes(size)),
+            cell: ({ kind, size, isDeleted }) =>
+              isDeleted ? <Badge>Deleted</Badge> : kind === "object" && bytes(size),
           },
           {
             title: "Modified",

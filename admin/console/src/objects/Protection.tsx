@@ -1,8 +1,10 @@
-import { shown } from "../api/shown";
+import { cache } from "../api/cache";
+import { requireUnchanged } from "../api/shown";
 import { usePermissions } from "../buckets/permissions";
 import { capitalize, dateTime } from "../lib/format";
-import { putLegalHold, putRetention } from "../s3/object";
+import { headObject, putLegalHold, putRetention } from "../s3/object";
 import type { HeaderMap, ObjectRef } from "../s3/request";
+import { ifSameDocument } from "../s3/settings";
 import { Button } from "../ui/Button";
 import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
@@ -17,6 +19,7 @@ export function Protection({ object, headers }: { object: ObjectRef; headers: He
   const isHeld = headers["x-amz-object-lock-legal-hold"] === "ON";
   const mode = headers["x-amz-object-lock-mode"];
   const until = dateTime(headers["x-amz-object-lock-retain-until-date"] ?? "");
+  const mayRetain = may("GetObjectRetention") && may("PutObjectRetention");
   const holdAction = isHeld ? "Release hold" : "Place hold";
 
   const toggleHold = () =>
@@ -30,18 +33,20 @@ export function Protection({ object, headers }: { object: ObjectRef; headers: He
       onSubmit: () => putLegalHold(object, !isHeld),
     });
 
-  function save(values: FormValues) {
+  async function save(values: FormValues) {
     const Mode = values.text("mode");
-    return putRetention(
-      object,
-      Mode ? { Mode, RetainUntilDate: new Date(values.text("until")).toISOString() } : {},
-      values.has("bypass"),
-    );
+    const sent: HeaderMap = await ifSameDocument("GetObjectRetention", object, "retention");
+    requireUnchanged(retentionOf(headers), retentionOf((await headObject(object)) ?? {}));
+    if (values.has("bypass")) sent["x-amz-bypass-governance-retention"] = "true";
+    const next = Mode && { Mode, RetainUntilDate: new Date(values.text("until")).toISOString() };
+    await putRetention(object, next || {}, sent);
+    // The next form must start from the new value.
+    await cache.refetchQueries({ queryKey: ["object", object] });
   }
 
   const editRetention = () =>
     openDialog(
-      <FormDialog title="Set retention" submit="Save" replaces={shown(["object"], retentionOf)} onSubmit={save}>
+      <FormDialog title="Set retention" submit="Save" onSubmit={save}>
         <RetentionMode label="Mode" initial={mode}>
           <Field
             label="Keep until"
@@ -63,7 +68,7 @@ export function Protection({ object, headers }: { object: ObjectRef; headers: He
       actions={
         <>
           {may("PutObjectLegalHold") && <Button onPress={toggleHold}>{holdAction}</Button>}
-          {may("PutObjectRetention") && <Button onPress={editRetention}>Set retention</Button>}
+          {mayRetain && <Button onPress={editRetention}>Set retention</Button>}
         </>
       }
     >

@@ -9,13 +9,14 @@ import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Pager, Table } from "../ui/Table";
 import { checkCopies, compare } from "./checks";
-import { changeLink } from "./linkActions";
+import { changeLink, removeRule } from "./linkActions";
 import { describeLink, destinationOf, type Link, linkState } from "./state";
 
 export function LinkCard({ link }: { link: Link }) {
   const { can } = useSession();
   const mayManage = can("ManageReplication");
   const remedy = link.error?.includes("replication resume") ? "resume" : "repair";
+  const removal = (rule: string) => [`Remove the rule for ${rule}`, () => removeRule(link, rule)] as const;
   return (
     <Card
       title={`To ${destinationOf(link)}`}
@@ -29,6 +30,7 @@ export function LinkCard({ link }: { link: Link }) {
               actions={{
                 "Compare all keys": can("InspectObjects") && (() => compare(link, mayManage)),
                 "Repair the destination": mayManage && (() => changeLink(link, "repair")),
+                ...(mayManage && link.rules.length > 1 && Object.fromEntries(link.rules.map(removal))),
                 "Stop replicating": mayManage && (() => changeLink(link, "remove")),
               }}
             />

@@ -3,6 +3,7 @@ import { ringfort } from "../lib/command";
 import { href, navigate } from "../lib/route";
 import { BucketField, given, MoreOptions } from "../services/fields";
 import { openAction } from "../ui/Action";
+import { confirmAction } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field, Select } from "../ui/fields";
 import { PairsField } from "../ui/PairsField";
@@ -100,11 +101,17 @@ const CHANGES = {
 };
 
 export function changeLink(link: Link, action: keyof typeof CHANGES) {
-  const [bucket, target] = [link.bucket, destinationOf(link)];
-  openAction({
-    ...CHANGES[action],
-    command: ringfort(`replication ${action === "remove" ? "delete" : action}`, [bucket], { to: target }),
-    onSubmit: () =>
-      unwrap(admin.POST("/admin/v1/replication/{bucket}", { params: { path: { bucket } }, body: { action, target } })),
-  });
+  const verb = action === "remove" ? "delete" : action;
+  const command = ringfort(`replication ${verb}`, [link.bucket], { to: destinationOf(link) });
+  openAction({ ...CHANGES[action], command, onSubmit: () => send(link, action) });
+}
+
+export function removeRule(link: Link, rule: string) {
+  const effect = `Changes to ${rule} are no longer sent, unless another rule selects them. Their copies stay.`;
+  confirmAction({ title: "Remove this rule?", submit: "Remove", effect, onSubmit: () => send(link, "remove", rule) });
+}
+
+function send(link: Link, action: keyof typeof CHANGES, rule?: string) {
+  const body = { action, target: destinationOf(link), rule };
+  return unwrap(admin.POST("/admin/v1/replication/{bucket}", { params: { path: { bucket: link.bucket } }, body }));
 }

@@ -8,6 +8,8 @@ export interface Entry {
   key: string;
   version?: string;
   isLatest: boolean;
+  /** Set by `listFolder` for a delete marker, and for a folder that holds only deleted objects. */
+  isDeleted?: boolean;
   size: number;
   modified: string;
 }
@@ -110,12 +112,21 @@ export async function listFolder(
   keys = FOLDER_PAGE_KEYS,
 ) {
   const [list, parameter] = hasDeleted ? [listVersions, "key-marker"] : [listObjects, "continuation-token"];
-  const delimiter = hasSubfolders ? undefined : "/";
-  const page = await list(bucket, { prefix, delimiter, "max-keys": String(keys), [parameter]: cursor }, signal);
+  const query = { prefix, delimiter: hasSubfolders ? undefined : "/", "max-keys": String(keys) };
+  const page = await list(bucket, { ...query, [parameter]: cursor }, signal);
+  // A listing of versions also names folders that hold only deleted objects. A listing of the same names as they are now does not.
+  const live = new Set<string>();
+  let next: Query | undefined = hasDeleted && page.entries.some((it) => it.kind === "folder") ? {} : undefined;
+  while (next && live.size <= keys) {
+    const now = await listObjects(bucket, { ...query, "start-after": cursor, ...next }, signal);
+    for (const { key } of now.entries) live.add(key);
+    next = now.next;
+  }
+  const isDeleted = ({ kind, key }: Entry) => (kind === "folder" ? hasDeleted && !live.has(key) : kind === "marker");
   // Without version ids, actions on these entries cannot remove a version for good.
   const entries: Entry[] = page.entries
     .filter((entry) => entry.isLatest)
-    .map((entry) => ({ ...entry, version: undefined }));
+    .map((entry) => ({ ...entry, version: undefined, isDeleted: isDeleted(entry) }));
   return { entries, cursor: page.next?.[parameter] };
 }
 

@@ -55,10 +55,11 @@ export const tagElements = (tags: Tags) => tags.map(([Key, Value]) => ({ Key, Va
 export const getTags = async (object: ObjectRef) =>
   readTags(await s3Xml("GET", "GetObjectTagging", object, { query: { tagging: "" } }));
 
-export const putTags = (object: ObjectRef, tags: Tags) =>
+export const putTags = (object: ObjectRef, tags: Tags, headers?: HeaderMap) =>
   s3("PUT", "PutObjectTagging", object, {
     query: { tagging: "" },
     xml: { Tagging: { TagSet: { Tag: tagElements(tags) } } },
+    headers,
   });
 
 export const putLegalHold = (object: ObjectRef, isOn: boolean) =>
@@ -70,16 +71,8 @@ export const putLegalHold = (object: ObjectRef, isOn: boolean) =>
 export const restoreFromTier = (object: ObjectRef, Days: string) =>
   s3("POST", "RestoreObject", object, { query: { restore: "" }, xml: { RestoreRequest: { Days } } });
 
-export const putRetention = (
-  object: ObjectRef,
-  retention: { Mode?: string; RetainUntilDate?: string },
-  isBypass: boolean,
-) =>
-  s3("PUT", "PutObjectRetention", object, {
-    query: { retention: "" },
-    xml: { Retention: retention },
-    headers: isBypass ? { "x-amz-bypass-governance-retention": "true" } : {},
-  });
+export const putRetention = (object: ObjectRef, Retention: Record<string, string>, headers: HeaderMap) =>
+  s3("PUT", "PutObjectRetention", object, { query: { retention: "" }, xml: { Retention }, headers });
 
 interface Deletion {
   key: string;

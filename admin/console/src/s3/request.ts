@@ -8,7 +8,7 @@ import { writeXml, type XmlTree } from "./xml";
 
 export type { HeaderMap } from "../api/transport";
 
-interface Target {
+export interface Target {
   bucket: string;
   key?: string;
   version?: string;

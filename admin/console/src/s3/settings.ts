@@ -1,12 +1,14 @@
 // A bucket's settings, each a subresource of S3 with a plain value.
 
+import { sha256 } from "@noble/hashes/sha2.js";
+import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
 import { useQuery } from "@tanstack/react-query";
 import { cache } from "../api/cache";
 import { hasStatus } from "../api/error";
 import { requireUnchanged } from "../api/shown";
 import { getPermissions } from "../buckets/permissions";
 import { readTags, tagElements } from "./object";
-import { type HeaderMap, s3, s3Xml } from "./request";
+import { type HeaderMap, s3, s3Xml, type Target } from "./request";
 import { all, text, texts, treeOf, type XmlTree } from "./xml";
 
 export interface Setting<T> {
@@ -20,10 +22,24 @@ export function useSetting<T>(setting: Setting<T>, bucket: string) {
   return useQuery({ queryKey: ["setting", bucket, setting.name], queryFn: () => setting.get(bucket) });
 }
 
+/** The header with which the server refuses a write if any setting of the bucket changes from now on, apart from its tags. */
+export const ifSameGeneration = async (bucket: string) => ({
+  "x-ringfort-if-generation": (await getPermissions(bucket)).generation,
+});
+
+/** The same for a subresource that raises no generation: tags, and an object's ACL and retention. */
+export async function ifSameDocument(permission: string, target: Target, name: string) {
+  const stored = await s3("GET", permission, target, { query: { [name]: "" } }).catch(nullIfUnset);
+  return { "x-ringfort-replaces": bytesToHex(sha256(utf8ToBytes(stored?.body ?? ""))) };
+}
+
 /** Computes a setting from the stored one. The server refuses the write if the bucket changes in between. */
 export async function changeSetting<T>(setting: Setting<T>, bucket: string, change: (stored: T) => T) {
-  const { generation } = await getPermissions(bucket);
-  await setting.put(bucket, change(await setting.get(bucket)), { "x-ringfort-if-generation": generation });
+  const isTags = setting.name === bucketTags.name;
+  const condition = await (isTags
+    ? ifSameDocument("GetBucketTagging", { bucket }, "tagging")
+    : ifSameGeneration(bucket));
+  await setting.put(bucket, change(await setting.get(bucket)), condition);
   // The next form must start from the new value.
   await cache.refetchQueries({ queryKey: ["setting", bucket, setting.name] });
 }
