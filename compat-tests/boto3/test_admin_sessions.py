@@ -1,7 +1,9 @@
 """The admin port as the console uses it: sessions, S3 and IAM under the caller's policies, share links and traffic."""
 
+import hashlib
 import json
 import os
+from base64 import b64encode
 from urllib.parse import quote
 
 import pytest
@@ -175,6 +177,55 @@ def test_a_setting_is_not_written_over_a_change_since_its_generation(cluster, s3
     assert (status, b"Someone else" in body) == (409, True)
     assert browser.send("PUT s3/contested?policy", public, {"x-ringfort-if-generation": "soon"})[0] == 400
     assert browser.send("GET s3/contested?policy")[0] == 404
+
+
+def test_a_limit_is_written_only_over_the_one_that_its_client_has_seen(cluster, s3):
+    browser = signed_in(cluster)
+    key = browser.call("POST keys", 201, role="admin", owner="limited", new_account=True)["access_key"]
+    s3.create_bucket(Bucket="limited")
+    quotas = [(f"{holders}/limited/quota", "objects") for holders in ("accounts", "buckets")]
+    rates = [(f"{holder}/limit", "requests") for holder in ("accounts/limited", "buckets/limited", f"keys/{key}")]
+
+    def replace(route, unit, seen, wanted):
+        headers = {"content-type": "application/json", "x-ringfort-replaces": json.dumps({unit: seen, "bytes": None})}
+        return browser.send(f"PUT {route}", json.dumps({unit: wanted}), headers)[0]
+
+    for limit in quotas + rates:
+        # The second write repeats the first, as after a lost answer. The last shows that the refused one has changed nothing.
+        writes = [(None, 500), (None, 500), (None, 600), (500, None)]
+        assert [replace(*limit, *write) for write in writes] == [200, 200, 409, 200], limit
+
+
+def test_tags_an_acl_and_a_retention_are_written_only_over_the_document_that_was_seen(cluster, s3):
+    bucket = {"Bucket": "labelled"}
+    s3.create_bucket(**bucket, ObjectOwnership="ObjectWriter", ObjectLockEnabledForBucket=True)
+    s3.put_object(**bucket, Key="k")
+    browser = signed_in(cluster)
+    tags = [f"<Tagging><TagSet><Tag><Key>by</Key><Value>{it}</Value></Tag></TagSet></Tagging>" for it in ("ann", "bob")]
+    until = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>{}-01-01T00:00:00Z</RetainUntilDate></Retention>"
+
+    def read(path):
+        status, document, _ = browser.send(f"GET {path}")
+        assert status in (200, 404), document
+        return document if status == 200 else b""
+
+    def replace(path, seen, value):
+        body = value.encode() if value.startswith("<") else b""
+        headers = {"content-md5": b64encode(hashlib.md5(body).digest()).decode()} if body else {"x-amz-acl": value}
+        return browser.send(f"PUT {path}", body, {**headers, "x-ringfort-replaces": hashlib.sha256(seen).hexdigest()})[0]
+
+    for query, (first, second) in {
+        "tagging": tags,
+        "x-key=k&tagging": tags,
+        "x-key=k&acl": ("authenticated-read", "private"),
+        "x-key=k&retention": (until.format(2090), until.format(2091)),
+    }.items():
+        path = f"s3/labelled?{query}"
+        stale = read(path)
+        assert replace(path, stale, first) in (200, 204), query
+        stored = read(path)
+        assert (replace(path, stale, second), read(path)) == (412, stored), query
+        assert replace(path, stored, second) in (200, 204), query
 
 
 def test_drafts_are_checked_without_being_stored(cluster, s3):

@@ -12,6 +12,7 @@ from harness.clients import error_of, s3_client
 from harness.cluster import Keys
 from harness.fetch import fetch
 from harness.imports import running_target
+from harness.process import wait_until
 
 pytestmark = pytest.mark.skipif("RINGFORT_ENDPOINTS" in os.environ, reason="needs the admin API")
 
@@ -38,6 +39,10 @@ def call(cluster, route, expect=200, signer=None, **body):
     status, data, _ = fetch(method, f"http://{cluster.gateway_admin[0]}/admin/v1/{path}", json.dumps(body) if body else None, headers)
     assert status == expect, (route, data)
     return json.loads(data)
+
+
+def claims_of(store, kind):
+    return [it for it in store.ringfort("doctor", codes=(0, 1))["claims"] if it["kind"] == kind]
 
 
 def policy_of(*statements):
@@ -243,3 +248,31 @@ def test_a_copy_names_its_filters_and_has_one_source_for_each_key(tmp_path):
             s3.put_bucket_replication(Bucket="two", ReplicationConfiguration=taken)
         s3.put_bucket_replication(Bucket="two", ReplicationConfiguration=own)
         assert [it["evidence"]["is_shared"] for it in store.ringfort("replication", "list")["links"]] == [False, False]
+
+        assert "invalid bucket name" in store.run("replication", "create", "two", "--to", "dr/Bad_Name").stderr
+
+        def change_link(**body):
+            key = store.keys()
+            headers = {"authorization": f"Bearer {key.access_key}:{key.secret_key}", "content-type": "application/json"}
+            return fetch("POST", f"http://{store.admin}/admin/v1/replication/one", json.dumps(body), headers)[0]
+
+        assert [change_link(action=it, rule='objects under "b/"') for it in ("repair", "remove", "remove")] == [400, 200, 404]
+        assert [it["rules"] for it in store.ringfort("replication", "show", "one")["links"]] == [['objects under "a/"']]
+
+        version = store.s3().put_object(Bucket="one", Key="a/lost")["VersionId"]
+        store.ringfort("replication", "show", "one", "--wait")
+        other.s3().delete_object(Bucket="copy", Key="a/lost", VersionId=version)
+        assert store.run("replication", "compare", "one").returncode != 0
+        [claim] = [it for it in claims_of(store, "remote_copy") if "one" in it["subject"].split()]
+        assert claim["state"] == "broken", claim
+
+
+def test_objects_that_no_pass_has_read_are_not_called_intact(tmp_path):
+    with running_target(tmp_path / "store") as store:
+        wait_until(lambda: "none at the last pass" in str(claims_of(store, "readable")), "a pass over the empty store", 120, 0.5)
+        s3 = store.s3()
+        s3.create_bucket(Bucket="new")
+        for number in range(50):
+            s3.put_object(Bucket="new", Key=str(number), Body=b"x")
+        [claim] = claims_of(store, "readable")
+        assert claim["state"] == "unknown" and "not been checked yet" in claim["evidence"], claim

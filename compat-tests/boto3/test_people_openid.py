@@ -121,3 +121,20 @@ def test_no_deletion_readmits_a_disabled_person(store, provider):
     sign_in(store, provider, email="ann@example.com")
     assert store.ringfort("user", "test", "ann")["user"] == name
     store.ringfort("user", "delete", name)
+
+
+def test_a_person_without_groups_is_told_so(store, provider):
+    with pytest.raises(urllib.error.HTTPError, match="403") as refusal:
+        sign_in(store, provider, groups=[])
+    with refusal.value as answer:
+        assert b"You are in no group" in answer.read()
+
+
+def test_the_audit_log_names_a_person_at_each_sign_in_and_claims_no_removal_that_a_link_undoes(store, provider):
+    for _ in range(2):
+        new_key(store, sign_in(store, provider))
+    store.ringfort("group", "remove-user", "staff", store.ringfort("user", "test", "ann")["user"])
+    entries = store.ringfort("audit", "list")["entries"]
+    assert [it["user"] for it in entries if it["action"] == "CreateAccessKey"] == ["ann", "ann"]
+    [removal] = [it for it in entries if it["action"] == "RemoveUserFromGroup"]
+    assert removal["value"].startswith("a link keeps them in it")

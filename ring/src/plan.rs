@@ -517,19 +517,20 @@ mod tests {
         assert_eq!(preview(&plan.outcome, &plan.outcome, |_| 7).replicas, 0);
     }
 
+    const WAVES: Limits<'static> = Limits {
+        joint_max: 10,
+        balances: true,
+        lost: &[],
+        silent: &[],
+    };
+
     #[test]
     fn what_is_under_way_is_still_to_be_copied() {
         let before = layout(6, 3, 3, 256);
         let mut drained = before.clone();
         set_weights(&mut drained, 0, 0);
         let whole = preview(&before, &drained, |_| 1);
-        let limits = Limits {
-            joint_max: 10,
-            balances: true,
-            lost: &[],
-            silent: &[],
-        };
-        let (joint, _) = advance(&drained, &limits).unwrap();
+        let (joint, _) = advance(&drained, &WAVES).unwrap();
         let rest = preview(&joint, &joint, |_| 1);
         assert_eq!(rest.replicas, whole.replicas);
         assert_eq!(rest.bytes, whole.bytes);
@@ -539,19 +540,13 @@ mod tests {
 
     #[test]
     fn the_count_of_moved_replicas_starts_at_zero_with_each_drain_and_rises_with_each_wave() {
-        let limits = Limits {
-            joint_max: 10,
-            balances: true,
-            lost: &[],
-            silent: &[],
-        };
         let mut now = layout(6, 1, 3, 64);
         for node in [0, 1] {
             now.version += 1;
             set_weights(&mut now, node, 0);
             assert_eq!(replicas_moved(&now), 0);
             let mut made = 0;
-            while let Some((joint, begun)) = advance(&now, &limits) {
+            while let Some((joint, begun)) = advance(&now, &WAVES) {
                 assert_eq!(replicas_moved(&joint), replicas_moved(&now));
                 now = settle(&joint, |_| true).unwrap();
                 made += wide(begun.len());

@@ -14,6 +14,7 @@ import {
   region,
   see,
   setup,
+  shownKey,
   signIn,
   snippet,
   submit,
@@ -161,7 +162,7 @@ test("a user of one bucket can write there, and is offered nothing else", async 
   await fill({ Bucket: "only" });
   await field("Bucket").blur();
   await press("Create");
-  const key: [string, string] = [await snippet("access key ID"), await snippet("secret key")];
+  const key = await shownKey();
   await submit("Done");
   await press("Sign out");
   await signIn(key);

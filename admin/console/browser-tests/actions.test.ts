@@ -1,22 +1,26 @@
 // An action is whole or refused, overwrites no change that its page has not seen, and is offered to those who may take it.
 
 import { execFileSync } from "node:child_process";
+import { hash } from "node:crypto";
 import { expect, test } from "vitest";
 import { EXAMPLE_POLICY, policyOf } from "../src/policy/documents";
 import {
   api,
   choose,
+  countButtons,
   dialog,
   field,
   file,
   fill,
   follow,
+  type Key,
   openBucket,
   page,
   press,
   region,
   see,
   setup,
+  shownKey,
   signIn,
   snippet,
   submit,
@@ -24,26 +28,16 @@ import {
   visit,
 } from "./browser";
 import { startWebhook } from "./services";
-
-type Key = [string, string];
+import { send, userWithPolicy } from "./steps";
 
 const CHANGED = "Someone else has changed";
-const send = async (method: string, path: string, body: object) =>
-  JSON.parse(await api(method, path, {}, JSON.stringify(body), { "content-type": "application/json" }));
-const change = (body: object, account = "root") => send("POST", `identities/${account}`, body);
+const change = (body: object) => send("POST", "identities/root", body);
 const iam = (form: Record<string, string>) => api("POST", "iam", {}, String(new URLSearchParams(form)));
-const count = (name: string) => page.getByRole("button", { name, exact: true }).count();
-const shownKey = async (): Promise<Key> => [await snippet("access key ID"), await snippet("secret key")];
 const statusFor = async (key: Key) =>
   (await fetch(`${setup.admin}/admin/v1/session`, { headers: { authorization: `Bearer ${key.join(":")}` } })).status;
 
-async function userWith(user: string, Action: string, owner = "root"): Promise<Key> {
-  await change({ change: "create-user", name: user }, owner);
-  const document = policyOf({ Effect: "Allow", Action, Resource: "*" });
-  await change({ change: "set-user-policy", user, name: "own", document }, owner);
-  const key = await send("POST", "keys", { role: "by-policy", user, owner });
-  return [key.access_key, key.secret_key];
-}
+const userWith = (user: string, Action: string, owner?: string) =>
+  userWithPolicy(user, policyOf({ Effect: "Allow", Action, Resource: "*" }), owner);
 
 async function isRefused(button: string, why: string) {
   await press(button, dialog());
@@ -102,6 +96,45 @@ test("stale forms overwrite no block, quota or inline policy", async () => {
   await change({ change: "set-user-policy", user: "edited", name: "own", document });
   await isRefused("Save", CHANGED);
   expect(await field("Policy document").inputValue()).toBe(EXAMPLE_POLICY);
+});
+
+test("a change that arrives after a form's last read is not overwritten", async () => {
+  const kinds = { "x-amz-bucket-object-lock-enabled": "true", "x-amz-object-ownership": "ObjectWriter" };
+  await openBucket("raced", ["note"], kinds);
+  const tags = "<Tagging><TagSet><Tag><Key>by</Key><Value>rival</Value></Tag></TagSet></Tagging>";
+  const lock = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2090-01-01T00:00:00Z</RetainUntilDate></Retention>";
+  const acl = { "x-amz-acl": "authenticated-read" };
+
+  /** Sends the open form, and lets a rival write the same subresource just ahead of it. */
+  async function loses(button: string, body: string, headers = {}) {
+    await page.route(/s3\/raced/, async (route) => {
+      const query = Object.fromEntries(new URL(route.request().url()).searchParams);
+      const md5 = { "content-md5": hash("md5", body, "base64") };
+      if (route.request().method() !== "GET" && route.request().method() !== "HEAD")
+        await api("PUT", "s3/raced", query, body, { ...md5, ...headers });
+      await route.continue();
+    });
+    await isRefused(button, CHANGED);
+    await page.unrouteAll({ behavior: "wait" });
+    await submit("Cancel");
+  }
+
+  await follow("note");
+  await press("Edit tags");
+  await loses("Save", tags);
+  await press("Replace", region("Access control list"));
+  await loses("Replace", "", acl);
+  await press("Set retention");
+  await field("Mode").selectOption("GOVERNANCE");
+  await fill({ "Keep until": "2091-01-02T03:04" });
+  await loses("Save", lock);
+
+  await visit(["buckets", "raced", "settings"]);
+  await press("Edit tags");
+  await loses("Save", tags);
+  await follow("Policy");
+  await press("Replace", region("Access control list"));
+  await loses("Replace", "", acl);
 });
 
 test("a group with a link and a member is deleted by one request", async () => {
@@ -205,7 +238,7 @@ test("a user of one bucket gets lines that work, their own keys, and no offer th
   await follow("single");
   await follow("Settings");
   await see(/^Enabled$/, region("Versioning"));
-  expect(await count("Empty bucket")).toBe(0);
+  expect(await countButtons("Empty bucket")).toBe(0);
   await follow("Objects");
   await see("Upload files");
   expect(await field("Show deleted").count()).toBe(0);
@@ -255,11 +288,15 @@ test("an operator with one right gets its page", async () => {
   await see("No rewrites");
 });
 
-test("a taken folder and an origin with a final slash are dealt with", async () => {
+test("a taken folder, a folder named by a slash and an origin with a final slash are dealt with", async () => {
   await openBucket("inputs", ["taken/"]);
   await press("Create folder");
   await fill({ Name: "taken" });
   await isRefused("Create", "A folder of this name exists");
+  await submit("Cancel");
+  await choose("taken/", "Rename");
+  await fill({ Name: "/" });
+  await isRefused("Rename", "cannot begin with a slash");
   await submit("Cancel");
   await follow("CORS");
   await press("Add rule");
@@ -277,4 +314,36 @@ test("the retry of an upload whose answer was lost says that it may have arrived
   await upload("Upload files", file("note", "text"));
   await press("Retry");
   await see("The earlier attempt may have arrived");
+});
+
+test("the retry of a new operator goes on after any lost answer, but takes over nobody else's", async () => {
+  const loseAnswer = (path: string) =>
+    page.route(
+      (url) => decodeURIComponent(url.pathname).endsWith(path),
+      async (route) => {
+        if (route.request().method() !== "POST") return route.fallback();
+        await send("POST", path, route.request().postDataJSON());
+        await route.abort();
+      },
+    );
+  async function createUnanswered(path: string) {
+    await loseAnswer(path);
+    await Promise.all([page.waitForEvent("requestfailed"), press("Create", dialog())]);
+    await see("The server did not respond", dialog());
+    await page.unrouteAll({ behavior: "wait" });
+  }
+  const operators = "identities/ringfort:operators";
+  await signIn();
+  await visit(["operators"]);
+  await press("Create operator");
+  await fill({ Name: "contested" });
+  await createUnanswered(operators);
+  await send("POST", "keys", { role: "by-policy", user: "contested", owner: "ringfort:operators" });
+  await isRefused("Create", "exists");
+
+  await fill({ Name: "retried" });
+  await createUnanswered(operators);
+  await createUnanswered("keys");
+  await press("Create", dialog());
+  expect(await statusFor(await shownKey())).toBe(200);
 });

@@ -1,8 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
+import { policyOf } from "../src/policy/documents";
 import {
   api,
   choose,
+  countButtons,
   dialog,
   field,
   fill,
@@ -13,22 +15,14 @@ import {
   region,
   see,
   setup,
+  shownKey,
   signIn,
-  snippet,
   submit,
   upload,
   visit,
 } from "./browser";
 import { inspect } from "./inspect";
-
-const JSON_BODY = { "content-type": "application/json" };
-const count = (name: string) => page.getByRole("button", { name, exact: true }).count();
-
-async function shownKey(): Promise<[string, string]> {
-  const key: [string, string] = [await snippet("access key ID"), await snippet("secret key")];
-  await submit("Done");
-  return key;
-}
+import { userWithPolicy } from "./steps";
 
 test("an empty store says what to do, and an account gets limits that the audit log records", async () => {
   await signIn();
@@ -39,6 +33,7 @@ test("an empty store says what to do, and an account gets limits that the audit 
   await fill({ Name: "acme" });
   await press("Create", dialog());
   await shownKey();
+  await submit("Done");
   await choose("acme", "Set quota");
   await submit("Save", { Size: "500 GiB" });
   await choose("acme", "Set rate limit");
@@ -67,6 +62,12 @@ test("the audit page says who deleted an object, and the keys say when they were
   await inspect("audit-deleted");
   await follow("Access keys");
   await see("Last used");
+
+  const [id, secret] = await userWithPolicy("boss", policyOf({ Effect: "Allow", Action: "iam:*", Resource: "*" }));
+  await api("POST", "iam", {}, "Action=CreateGroup&GroupName=hired", { authorization: `Bearer ${id}:${secret}` });
+  await follow("Audit log");
+  await page.getByLabel(/^Filter/).fill("boss");
+  await see(/^boss$/, page.getByRole("row").filter({ hasText: "group/hired" }));
   await api("DELETE", "s3/audited");
 });
 
@@ -123,6 +124,7 @@ test("an erasure code has a plan, and nothing is damaged", async () => {
   await submit("Apply");
   await see("Erasure code 2+1");
   await inspect("redundancy");
+  await see("the old space returns with garbage collection", region("Existing objects"));
   await press("Convert");
   await see(/This converts|Every object is stored/, dialog());
   await submit("Cancel");
@@ -144,6 +146,7 @@ test("people are offered only what they may do", async () => {
   await field("Rights").selectOption("admin:Read*");
   await press("Create", dialog());
   const operator = await shownKey();
+  await submit("Done");
   await see("Read only");
   await inspect("operators");
   await press("Sign out");
@@ -151,19 +154,15 @@ test("people are offered only what they may do", async () => {
   await visit(["buckets", "kept", "settings"]);
   await see("Operators set quotas");
   await region("Empty or delete").waitFor({ state: "detached" });
-  expect([await count("Empty bucket"), await count("Edit")]).toEqual([0, 0]);
+  expect([await countButtons("Empty bucket"), await countButtons("Edit")]).toEqual([0, 0]);
   expect(await page.getByRole("link", { name: "Objects", exact: true }).count()).toBe(0);
   await visit(["buckets", "kept", "objects"]);
   await page.getByRole("alert").waitFor();
-  expect(await count("Upload files")).toBe(0);
+  expect(await countButtons("Upload files")).toBe(0);
 
-  const change = (body: object) => api("POST", "identities/root", {}, JSON.stringify(body), JSON_BODY);
   const Statement = { Effect: "Allow", Action: "s3:*", Resource: ["arn:aws:s3:::kept", "arn:aws:s3:::kept/*"] };
-  await change({ change: "create-user", name: "ann" });
-  await change({ change: "set-user-policy", user: "ann", name: "own", document: JSON.stringify({ Statement }) });
-  const key = JSON.parse(await api("POST", "keys", {}, '{"role": "by-policy", "user": "ann"}', JSON_BODY));
   await press("Sign out");
-  await signIn([key.access_key, key.secret_key]);
+  await signIn(await userWithPolicy("ann", JSON.stringify({ Statement })));
   await see("Shared with you");
   await inspect("places");
   await follow("kept");

@@ -6,10 +6,12 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 import { href, type Query, queryString } from "../src/lib/route";
 import { startProxy } from "./proxy";
 
+export type Key = [id: string, secret: string];
+
 export interface Site {
   admin: string;
   s3: string;
-  key: [string, string];
+  key: Key;
 }
 
 interface Setup {
@@ -20,7 +22,7 @@ interface Setup {
   admin: string;
   s3: string;
   token: string;
-  key: [string, string];
+  key: Key;
   /** The last node. */
   node: { pid: number; argv: string[] };
   freePorts: number[];
@@ -89,6 +91,8 @@ export const press = (name: string, within: Page | Locator = page) =>
 export const follow = (name: string) => page.getByRole("link", { name, exact: true }).first().click();
 export const visit = (path: string[], query?: Query) => page.goto(`${base}/console/${href(path, query)}`);
 export const snippet = (name: string) => page.getByRole("figure", { name, exact: true }).locator("pre").innerText();
+export const countButtons = (name: string) => page.getByRole("button", { name, exact: true }).count();
+export const shownKey = async (): Promise<Key> => [await snippet("access key ID"), await snippet("secret key")];
 
 export async function fill(values: Record<string, string>) {
   for (const [label, value] of Object.entries(values)) await field(label).fill(value);
@@ -107,7 +111,7 @@ export async function choose(subject: string, action: string) {
 }
 
 /** Signs in with an access key, or else with the admin token. */
-export async function signIn(key?: [string, string]) {
+export async function signIn(key?: Key) {
   if (page.url() === "about:blank") await page.goto(`${base}/console${process.env.CONSOLE_DIST ? "/" : ""}`);
   if (!key) await page.getByRole("tab", { name: "Admin token" }).click();
   await fill(key ? { "Access key ID": key[0], "Secret key": key[1] } : { Token: setup.token });
@@ -146,13 +150,13 @@ export async function shareLink() {
   return link;
 }
 
-export async function createReader(name: string): Promise<[string, string]> {
+export async function createReader(name: string): Promise<Key> {
   await visit(["users"]);
   await press("Create user");
   await fill({ Name: name });
   await field("Permissions").selectOption("Read all buckets");
   await press("Create");
-  const key: [string, string] = [await snippet("access key ID"), await snippet("secret key")];
+  const key = await shownKey();
   await submit("Done");
   return key;
 }

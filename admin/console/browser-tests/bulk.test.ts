@@ -20,9 +20,8 @@ import {
   visit,
 } from "./browser";
 import { inspect } from "./inspect";
-import { takeSnapshot } from "./steps";
+import { takeSnapshot, userWithPolicy } from "./steps";
 
-const JSON_BODY = { "content-type": "application/json" };
 const names = (folder: string, length: number) => Array.from({ length }, (_, index) => `${folder}/${100 + index}`);
 const remove = (bucket: string, key: string) => api("DELETE", `s3/${bucket}`, { "x-key": key });
 const countVersions = async (bucket: string) =>
@@ -35,13 +34,7 @@ const setVersioning = (bucket: string, status: string) =>
     `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
   );
 
-async function signInWith(user: string, document: string) {
-  const change = (body: object) => api("POST", "identities/root", {}, JSON.stringify(body), JSON_BODY);
-  await change({ change: "create-user", name: user });
-  await change({ change: "set-user-policy", user, name: "own", document });
-  const key = JSON.parse(await api("POST", "keys", {}, JSON.stringify({ role: "by-policy", user }), JSON_BODY));
-  await signIn([key.access_key, key.secret_key]);
-}
+const signInWith = async (user: string, document: string) => signIn(await userWithPolicy(user, document));
 
 async function empty(bucket: string) {
   await visit(["buckets", bucket, "settings"]);

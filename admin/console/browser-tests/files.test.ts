@@ -133,7 +133,7 @@ test("a task goes on in the background and through a new sign-in, and stops betw
 });
 
 test("deleted objects and folders come back, and what exists stays", async () => {
-  await openBucket("undo", ["a", "ab", "f/1", "f/g/2", "f/kept"], VERSIONED);
+  await openBucket("undo", ["a", "ab", "e/1", "f/1", "f/g/2", "f/kept"], VERSIONED);
   await put("undo", "f/1", "newest");
   await field("Select all on this page").check();
   await press("Delete");
@@ -142,6 +142,8 @@ test("deleted objects and folders come back, and what exists stays", async () =>
   await field("Show deleted").click();
   await field("Select a").check();
   await field("Select f/").check();
+  const deleted = page.getByRole("row").filter({ has: page.getByText("Deleted", { exact: true }) });
+  expect(await deleted.getByRole("link").allInnerTexts()).toEqual(["e/", "a", "ab"]);
   await inspect("deleted");
   await press("Restore");
   await field("Objects that were deleted").selectOption("In the last hour");

@@ -1,8 +1,25 @@
 import { spawn } from "node:child_process";
+import type { Route } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { shell } from "../src/lib/shell";
-import { api, choose, fill, follow, press, region, see, setup, signIn, snippet, submit } from "./browser";
+import {
+  api,
+  choose,
+  dialog,
+  field,
+  fill,
+  follow,
+  page,
+  press,
+  region,
+  see,
+  setup,
+  signIn,
+  snippet,
+  submit,
+} from "./browser";
 import { inspect } from "./inspect";
+import { send } from "./steps";
 
 test("a node joins by the shown command, gets data after its plan, and takes the place of a member of the control set", async () => {
   const [port, adminPort] = setup.freePorts;
@@ -30,14 +47,25 @@ test("a node joins by the shown command, gets data after its plan, and takes the
   await api("POST", "layout/changes", {}, '{"changes": ["pause"]}', { "content-type": "application/json" });
   await press("Drain", region("n2"));
   await see("→ 0");
-  await see("with all nodes up");
-  await submit("Apply");
+  let applied = 0;
+  page.on("request", (request) => (applied += Number(request.url().endsWith("/layout/changes"))));
+  await dialog().getByRole("button", { name: "Apply" }).dblclick();
+  await dialog().waitFor({ state: "detached" });
+  expect(applied).toBe(1);
   const moves = region("Rebalancing is paused");
   await see(/^192 partitions still to move/, moves);
   expect(await moves.getByRole("progressbar").getAttribute("aria-valuenow")).toBe("0");
+  // A real move is over too soon to reload during it.
+  const halfDone = async (route: Route) =>
+    route.fulfill({ json: { ...(await send("POST", "layout/plan", { changes: [] })), replicas_moved: 192 } });
+  await page.route("**/layout/plan", halfDone);
+  await page.reload();
+  expect(await moves.getByRole("progressbar").getAttribute("aria-valuetext")).toBe("50%");
+  await page.unrouteAll({ behavior: "wait" });
   await press("Resume", moves);
   await submit("Resume");
   await see("Unused", region("n2"));
+  expect((await send("POST", "layout/plan", { changes: [] })).replicas_moved).toBeGreaterThan(0);
   await choose("n2", "Remove");
   await see(/The control set becomes .*n4/);
   await see("Stop it afterwards");
@@ -52,4 +80,15 @@ test("the loss of one of three nodes says what is at risk, as the doctor does", 
   await follow("Overview");
   const findings = region("Findings").locator(".notice", { hasText: /Problem.*n4/ });
   await see("At risk:", findings);
+
+  await follow("Nodes");
+  await press("Give up n4");
+  await see("This holds once the change is done, with all nodes up.", dialog());
+  await submit("Apply");
+  // The nodes of this cluster serve no S3.
+  const session = { ...JSON.parse(await api("GET", "session")), s3_port: 9000 };
+  await page.route("**/admin/v1/session", (route) => route.fulfill({ json: session }));
+  await page.reload();
+  await press("Join its replacement");
+  expect(await field("S3 port").inputValue()).toBe(":9000");
 });

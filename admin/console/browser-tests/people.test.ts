@@ -2,7 +2,7 @@
 
 import { writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { choose, fill, follow, page, press, region, see, setup, signIn, snippet, submit, visit } from "./browser";
+import { choose, fill, follow, page, press, region, see, setup, shownKey, signIn, submit, visit } from "./browser";
 import { inspect } from "./inspect";
 
 const { step, login, password, issuer, link, keyFile } = JSON.parse(process.env.CONSOLE_PERSON ?? "");
@@ -29,7 +29,7 @@ async function arrive() {
 async function createKey() {
   await press("Create key");
   await press("Create");
-  const key: [string, string] = [await snippet("access key ID"), await snippet("secret key")];
+  const key = await shownKey();
   await submit("Done");
   return key;
 }

@@ -147,6 +147,22 @@ test("a bucket is handed over, and taken back", async () => {
   await see(/^Leader$/);
 });
 
+test("one of two rules is removed", async () => {
+  await enter("main");
+  for (const prefix of ["a/", "b/"]) {
+    await follow("Replication");
+    await press("Replicate a bucket");
+    await dialog().getByText("More options").click();
+    await act("Replicate", { Bucket: "reports", "Only keys that start with": prefix });
+  }
+  await see('this covers only objects under "a/", and objects under "b/"');
+  await choose("dr/reports", 'Remove the rule for objects under "a/"');
+  await submit("Remove");
+  await see(/this covers only objects under "b\/"$/);
+  await choose("dr/reports", "Stop replicating");
+  await act("Stop replicating");
+});
+
 test("one site follows another", async () => {
   await enter("other", "Replication");
   await press("Follow a site");

@@ -1,10 +1,21 @@
-// Steps that several scenarios share. They use only the page, and the machine that the server runs on.
+// Steps that several scenarios share.
 
 import { spawn } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished } from "vitest";
-import { choose, dialog, follow, page, press, see, setup, submit, visit } from "./browser";
+import { api, choose, dialog, follow, type Key, page, press, see, setup, submit, visit } from "./browser";
 import { inspect } from "./inspect";
+
+export const send = async (method: string, path: string, body: object) =>
+  JSON.parse(await api(method, path, {}, JSON.stringify(body), { "content-type": "application/json" }));
+
+/** Creates a user with this inline policy, and returns a key of theirs. */
+export async function userWithPolicy(user: string, document: string, owner = "root"): Promise<Key> {
+  await send("POST", `identities/${owner}`, { change: "create-user", name: user });
+  await send("POST", `identities/${owner}`, { change: "set-user-policy", user, name: "own", document });
+  const key = await send("POST", "keys", { role: "by-policy", user, owner });
+  return [key.access_key, key.secret_key];
+}
 
 export async function takeSnapshot(bucket: string, Name = "before") {
   await visit(["buckets", bucket]);

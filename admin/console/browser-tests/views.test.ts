@@ -60,6 +60,8 @@ test("buckets and objects", async () => {
   await press("Preview");
   await submit("Save");
   await see("Preview");
+  await page.setViewportSize({ width: 375, height: 800 });
+  expect((await page.getByRole("table", { name: "Rules" }).boundingBox())?.width).toBeGreaterThan(500);
   await inspect("lifecycle");
   await visit(["buckets", "missing"]);
   await inspect("failed");

@@ -481,7 +481,7 @@ pub(crate) fn with_rule(
     read_replication(write_replication(&rules).as_bytes()).map_err(|error| {
         ReplicationError::Invalid(format!(
             "check the destination's name, the filter and the storage class: {}",
-            error.message
+            error.message.replace("Invalid ARN", "invalid bucket name")
         ))
     })
 }
