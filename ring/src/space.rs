@@ -36,6 +36,16 @@ impl DiskSpace {
         self.compacted_bytes() - floor
     }
 
+    /// Returns how many more bytes fit before the disk is nearly full, or `None` if it is. A nearly full disk has less than a
+    /// tenth of its file system unused, or less than twice its reserve free.
+    pub fn spare_bytes(self, total_bytes: u64) -> Option<u64> {
+        // Compaction leaves garbage until its space is needed.
+        let unused = self.free_bytes.saturating_add(self.garbage_bytes);
+        let above_tenth = unused.checked_sub(total_bytes.div_ceil(10))?;
+        let floor = self.reserve_bytes.saturating_mul(2);
+        Some(above_tenth.min(self.free_bytes.checked_sub(floor)?))
+    }
+
     /// Whether the disk is too full for moves to it to continue, even after compaction.
     pub(crate) const fn is_exhausted(self, is_repair: bool) -> bool {
         self.compacted_bytes() < self.floor_bytes(is_repair)

@@ -10,8 +10,6 @@ use ringfort_ring::space::{DiskReport, DiskSpace};
 use ringfort_wire::message::DiskFault;
 use std::collections::BTreeMap;
 
-/// A disk with less than this percentage of its file system free is nearly full.
-const NEARLY_PERCENT: u64 = 10;
 /// How a disk's reason begins if damage to its index has closed it. No [`DiskFault`] tells that case apart.
 const INDEX_DAMAGED: &str = "the index may be damaged";
 
@@ -175,11 +173,12 @@ pub(crate) fn is_nearly_full(disk: &DiskState) -> bool {
 
 /// Whether the disk would be nearly full with so many free bytes.
 pub(super) fn lacks_room_with(disk: &DiskState, free_bytes: u64) -> bool {
-    // Compaction leaves garbage until its space is needed.
-    let unused = free_bytes.saturating_add(disk.garbage_bytes);
-    let reserve_bytes = disk.health.as_ref().map_or(0, |it| it.reserve_bytes);
-    unused.saturating_mul(100) < disk.total_bytes.saturating_mul(NEARLY_PERCENT)
-        || free_bytes < reserve_bytes.saturating_mul(2)
+    let space = DiskSpace {
+        free_bytes,
+        garbage_bytes: disk.garbage_bytes,
+        reserve_bytes: disk.health.as_ref().map_or(0, |it| it.reserve_bytes),
+    };
+    space.spare_bytes(disk.total_bytes).is_none()
 }
 
 /// Whether everything is known to be on the disks that are in use, so that no old disk is needed.

@@ -1,8 +1,8 @@
 //! The shared job that carries out rewrites.
 //!
-//! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
+//! An outage, a busy key or a lack of room pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
-use super::rewrite_version;
+use super::{RoomBudget, rewrite_version};
 use crate::record::{RewriteJob, RewriteProgress, Rewrites};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
@@ -160,9 +160,10 @@ impl BucketRewrite<'_> {
             let object = self.objects.object(&System, &bucket, &first.key);
             object.check_default_key().await?;
         }
+        let room = RoomBudget::default();
         let keys: Vec<_> = batch
             .chunk_by(|one, other| one.key == other.key)
-            .map(|versions| self.rewrite_key(&bucket, versions).boxed())
+            .map(|versions| self.rewrite_key(&bucket, versions, &room).boxed())
             .collect();
         let results = stream::iter(keys).buffered(KEYS_AT_ONCE).concat().await;
         self.record(progress, results)?;
@@ -180,11 +181,12 @@ impl BucketRewrite<'_> {
         &self,
         bucket: &Bucket,
         versions: &'v [WalkedVersion],
+        room: &RoomBudget,
     ) -> Vec<(&'v WalkedVersion, VersionResult)> {
         let mut results = Vec::new();
         let limiter = self.objects.coordinator().rewrite_limiter();
         for listed in versions {
-            let result = self.rewrite_listed(bucket, listed).await;
+            let result = self.rewrite_listed(bucket, listed, room).await;
             let must_stop = result.as_ref().is_err_and(must_wait);
             let is_unchanged = matches!(result, Ok(RewriteOutcome::Unchanged));
             limiter
@@ -198,12 +200,17 @@ impl BucketRewrite<'_> {
         results
     }
 
-    async fn rewrite_listed(&self, bucket: &Bucket, listed: &WalkedVersion) -> VersionResult {
+    async fn rewrite_listed(
+        &self,
+        bucket: &Bucket,
+        listed: &WalkedVersion,
+        room: &RoomBudget,
+    ) -> VersionResult {
         let object = self.objects.object(&System, bucket, &listed.key);
         // Without versioning, a copy onto itself gives the same bytes another position.
         let stays = bucket.versioning == Versioning::Enabled || listed.stamp.is_hidden;
         let position = stays.then_some(listed.version.id);
-        match rewrite_version(object, &listed.id(), position, self.job.action).await {
+        match rewrite_version(object, &listed.id(), position, self.job.action, room).await {
             // A key that clients keep overwriting would hold up the rewrite for ever. Wait only for the version that was listed.
             Err(error) if error.retry_scope() == RetryScope::Key => {
                 let read = object.find_at(listed.version.id, false);

@@ -10,6 +10,7 @@ mod key_usage;
 mod preview;
 mod record;
 mod relocate;
+mod room;
 mod scan;
 mod version;
 
@@ -19,4 +20,5 @@ pub use key_usage::key_usage_page;
 pub use preview::relocation_page;
 pub use record::{RewriteAction, RewriteJob, RewriteProgress, Rewrites};
 pub use relocate::relocate;
+pub use room::RoomBudget;
 pub use version::rewrite_version;

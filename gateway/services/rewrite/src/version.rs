@@ -1,7 +1,7 @@
 //! Decides what a rewrite does to one version, and starts over if a client gets in between.
 
 use crate::record::RewriteAction;
-use crate::relocate;
+use crate::{RoomBudget, relocate};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::WriteError;
 use ringfort_objects::swap::RewriteOutcome;
@@ -22,6 +22,7 @@ pub async fn rewrite_version<'a>(
     id: &'a VersionId,
     position: Option<Ballot>,
     action: RewriteAction,
+    room: &'a RoomBudget,
 ) -> Result<RewriteOutcome, OperationError> {
     let find = |wants_body| async move {
         match position {
@@ -34,7 +35,7 @@ pub async fn rewrite_version<'a>(
             return Ok(RewriteOutcome::Unchanged);
         };
         let owner = version.head.owner;
-        match try_rewrite(object, version, action).await {
+        match try_rewrite(object, version, action, room).await {
             Err(OperationError::Write(WriteError::Conflict)) => {}
             // A deletion or another rewrite takes the chunks with it.
             Err(error @ OperationError::Read(_)) => {
@@ -52,14 +53,17 @@ async fn try_rewrite(
     object: ObjectHandle<'_>,
     version: ObjectVersion,
     action: RewriteAction,
+    room: &RoomBudget,
 ) -> Result<RewriteOutcome, OperationError> {
     let own = match (action, version.head.body.envelope().is_some()) {
         (RewriteAction::Rewrap, _) => return object.rewrap(&version.head).await,
         (RewriteAction::Recompress, _) if object.needs_recompression(&version).await? => {
+            room.charge(object, &version.head, true).await?;
             let staged = object.stage_recompression(version).await?;
             return object.swap_in(staged).await;
         }
         (RewriteAction::Relocate | RewriteAction::Recompress, _) => {
+            room.charge(object, &version.head, false).await?;
             return relocate(object, version, None).await;
         }
         (RewriteAction::Encrypt | RewriteAction::Reencrypt, false) => {
@@ -82,6 +86,7 @@ async fn try_rewrite(
         },
         None => own,
     };
+    room.charge(object, &version.head, true).await?;
     let staged = object.stage_body(version, new_encryption).await?;
     let new = staged.new.clone();
     let outcome = object.swap_in(staged).await?;

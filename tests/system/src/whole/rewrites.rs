@@ -12,7 +12,7 @@ use ringfort_coordinator::{AfterVersion, FoundVersion, VersionQuery};
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_objects::{Objects, System};
-use ringfort_rewrite::{RewriteAction, Rewrites, rewrite_version};
+use ringfort_rewrite::{RewriteAction, Rewrites, RoomBudget, rewrite_version};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
@@ -158,7 +158,14 @@ pub(super) async fn rewrite_listed(
     let key = ObjectKey::parse(&found.key)?;
     let id = VersionId::of(found.version, None);
     let position = found.stamp.is_hidden.then_some(found.version.id);
-    let rewrite = rewrite_version(objects.object(&System, bucket, &key), &id, position, action);
+    let room = RoomBudget::default();
+    let rewrite = rewrite_version(
+        objects.object(&System, bucket, &key),
+        &id,
+        position,
+        action,
+        &room,
+    );
     // Some stop halfway, as when a lease is lost.
     let limit_ms = if random.chance(200) {
         random.between(1, 100)

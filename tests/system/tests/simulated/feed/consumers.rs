@@ -7,7 +7,7 @@ use crate::queues::lose_row;
 use ringfort_control::recover::RecoveryOptions;
 use ringfort_feed::{Consumer, Delivery, Gap, SubscriptionStatus, WatchError};
 use ringfort_objects::swap::RewriteOutcome;
-use ringfort_rewrite::{RewriteAction, rewrite_version};
+use ringfort_rewrite::{RewriteAction, RoomBudget, rewrite_version};
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::VersionId;
 use ringfort_wire::environment::WallClock as _;
@@ -266,9 +266,15 @@ fn lifecycle_rules_have_events_of_their_own_and_rewrites_have_none() {
         );
         let object = gateway.objects().object(&System, &bucket, &key);
         assert_ne!(
-            Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
-                .await
-                .unwrap(),
+            Box::pin(rewrite_version(
+                object,
+                &id,
+                None,
+                RewriteAction::Encrypt,
+                &RoomBudget::default()
+            ))
+            .await
+            .unwrap(),
             RewriteOutcome::Unchanged
         );
         let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status>\

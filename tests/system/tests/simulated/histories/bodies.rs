@@ -3,7 +3,7 @@
 use super::*;
 use base64::Engine as _;
 use ringfort_objects::swap::RewriteOutcome;
-use ringfort_rewrite::{RewriteAction, rewrite_version};
+use ringfort_rewrite::{RewriteAction, RoomBudget, rewrite_version};
 use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_tests::model::digest::Algorithm;
 use ringfort_types::manifest::{ChecksumKind, StoredChecksum};
@@ -82,11 +82,13 @@ fn parts_checksums_and_encryption_arrive_and_outlast_a_rewrite() {
                     part.header("x-amz-checksum-crc32").unwrap(),
                     Algorithm::Crc32.of(PARTS[1])
                 );
+                let room = RoomBudget::default();
                 let rewritten = rewrite_version(
                     object,
                     &VersionId::parse(id).unwrap(),
                     None,
                     RewriteAction::Reencrypt,
+                    &room,
                 )
                 .await;
                 assert_ne!(rewritten.unwrap(), RewriteOutcome::Unchanged);

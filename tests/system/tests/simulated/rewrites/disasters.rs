@@ -5,7 +5,7 @@ use ringfort_control::recover::RecoveryOptions;
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
 use ringfort_rewrite::RewriteAction::{Encrypt, Rewrap};
-use ringfort_rewrite::{Rewrites, rewrite_version};
+use ringfort_rewrite::{Rewrites, RoomBudget, rewrite_version};
 use ringfort_tests::whole::hold;
 use ringfort_types::manifest::KeyState;
 
@@ -101,7 +101,7 @@ fn a_survivor_that_missed_the_swap_still_has_the_old_body() {
         hold::release(&store.cluster).await.unwrap();
         pass_seconds(100).await;
         assert_eq!((store.copies(&old), store.copies(&new)), (1, 0));
-        let outcome = rewrite_version(store.object(), &id, None, Encrypt)
+        let outcome = rewrite_version(store.object(), &id, None, Encrypt, &RoomBudget::default())
             .await
             .unwrap();
         assert_eq!(outcome, Rewritten);

@@ -9,7 +9,7 @@ use ringfort_coordinator::{BodySwap, ClassChange, SwapOutcome};
 use ringfort_objects::KeyUse;
 use ringfort_rewrite::RewriteAction::Relocate;
 use ringfort_rewrite::relocation_page;
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::{RoomBudget, rewrite_version};
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::pool::PoolId;
@@ -199,7 +199,9 @@ fn a_download_with_a_customer_key_outlasts_a_relocation() {
             .unwrap();
         let download = object.read(&version, 0..40_000).await.unwrap();
         store.set_code("STANDARD", "2+1").await;
-        rewrite_version(object, &id, None, Relocate).await.unwrap();
+        rewrite_version(object, &id, None, Relocate, &RoomBudget::default())
+            .await
+            .unwrap();
         pass_seconds(15).await;
         assert_eq!(store.copies(&version.head), 0);
         let parts: Vec<Bytes> = download.try_collect().await.unwrap();

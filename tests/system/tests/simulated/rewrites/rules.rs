@@ -5,7 +5,7 @@ use futures_util::TryStreamExt as _;
 use ringfort_coordinator::{BodySwap, SwapOutcome};
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
 use ringfort_rewrite::RewriteAction::{Encrypt, Reencrypt};
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::{RoomBudget, rewrite_version};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 
@@ -72,11 +72,11 @@ fn an_abandoned_rewrite_expires_and_cannot_be_swapped_in() {
 fn a_late_swap_neither_undoes_another_rewrite_nor_revives_a_version() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
-        rewrite_version(store.object(), &id, None, Encrypt)
+        rewrite_version(store.object(), &id, None, Encrypt, &RoomBudget::default())
             .await
             .unwrap();
         let stale = store.head(&id).await;
-        rewrite_version(store.object(), &id, None, Reencrypt)
+        rewrite_version(store.object(), &id, None, Reencrypt, &RoomBudget::default())
             .await
             .unwrap();
         assert_eq!(
@@ -162,7 +162,7 @@ fn the_row_that_a_promotion_left_is_encrypted_too() {
             .await;
         pass_seconds(1).await;
         assert_eq!(store.unencrypted_rows(), 6);
-        rewrite_version(store.object(), &id, None, Encrypt)
+        rewrite_version(store.object(), &id, None, Encrypt, &RoomBudget::default())
             .await
             .unwrap();
         assert_eq!(store.unencrypted_rows(), 0);
@@ -206,7 +206,7 @@ fn a_reader_never_pairs_an_inline_amendment_with_a_rewritten_row() {
         let (id, _) = (store.put(INLINE).await, store.put(1).await);
         store.label(&id, "tagging", TAGS).await;
         let earlier = store.object().state().await.unwrap();
-        rewrite_version(store.object(), &id, None, Encrypt)
+        rewrite_version(store.object(), &id, None, Encrypt, &RoomBudget::default())
             .await
             .unwrap();
         let (head, bucket) = (store.head(&id).await, store.bucket.reference);
@@ -243,7 +243,9 @@ fn a_download_outlasts_rewrites_but_not_a_deletion() {
         let doomed = object.read(&version, 0..100_000).await.unwrap();
         let mut read = Vec::new();
         for until in [40_000, usize::MAX] {
-            rewrite_version(object, &id, None, Reencrypt).await.unwrap();
+            rewrite_version(object, &id, None, Reencrypt, &RoomBudget::default())
+                .await
+                .unwrap();
             pass_seconds(10).await;
             while read.len() < until
                 && let Some(bytes) = download.try_next().await.unwrap()
@@ -263,7 +265,7 @@ fn encrypting_draws_a_fresh_data_key() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
         let bare = store.head(&id).await.body.key().unwrap().bare().unwrap();
-        rewrite_version(store.object(), &id, None, Encrypt)
+        rewrite_version(store.object(), &id, None, Encrypt, &RoomBudget::default())
             .await
             .unwrap();
         let envelope =

@@ -3,7 +3,7 @@
 use super::*;
 use ringfort_admin_server::TrafficReporter;
 use ringfort_rewrite::RewriteAction::Reencrypt;
-use ringfort_rewrite::rewrite_version;
+use ringfort_rewrite::{RoomBudget, rewrite_version};
 use ringfort_tests::whole::traffic::Traffic;
 use ringfort_wire::message::TrafficCounts;
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ impl Store {
         let (coordinator, began) = (self.objects.coordinator(), Instant::now());
         let earlier = 3 * coordinator.background_floor_bytes_per_s();
         coordinator.rewrite_limiter().give_way(earlier).await;
-        rewrite_version(self.object(), id, None, Reencrypt)
+        rewrite_version(self.object(), id, None, Reencrypt, &RoomBudget::default())
             .await
             .unwrap();
         began.elapsed().as_secs()

@@ -6,7 +6,7 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
 use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_objects::history::ReplicaBody;
-use ringfort_rewrite::{RewriteAction, rewrite_version};
+use ringfort_rewrite::{RewriteAction, RoomBudget, rewrite_version};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::whole::stores::tier_store::{LATE_PUT, with_wrong_bit};
 
@@ -336,9 +336,15 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
             VersionId::Id(version.id.clone()),
         );
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
-            .await
-            .unwrap();
+        Box::pin(rewrite_version(
+            object,
+            &id,
+            None,
+            RewriteAction::Encrypt,
+            &RoomBudget::default(),
+        ))
+        .await
+        .unwrap();
         let current = store.send("HEAD /bucket/k", &[], "").await;
         assert_eq!(current.header("x-amz-storage-class"), None);
         until("a new body", async || {
@@ -356,9 +362,15 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
             .rotate(&master, None, false)
             .await
             .unwrap();
-        Box::pin(rewrite_version(object, &id, None, RewriteAction::Rewrap))
-            .await
-            .unwrap();
+        Box::pin(rewrite_version(
+            object,
+            &id,
+            None,
+            RewriteAction::Rewrap,
+            &RoomBudget::default(),
+        ))
+        .await
+        .unwrap();
         let after = store.head(&version).await;
         assert!(after.body != before.body && after.tiered() == before.tiered());
         store.check(&version).await;
@@ -470,9 +482,15 @@ fn a_body_with_a_new_name_asks_for_a_backup_that_begins_afterwards() {
         tiers.stores().begin_backup(&bucket.name).await.unwrap();
         let (key, id) = (ObjectKey::parse("k").unwrap(), VersionId::Id(version.id));
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
-            .await
-            .unwrap();
+        Box::pin(rewrite_version(
+            object,
+            &id,
+            None,
+            RewriteAction::Encrypt,
+            &RoomBudget::default(),
+        ))
+        .await
+        .unwrap();
         tiers.stores().end_backup(&bucket.name).await.unwrap();
         assert_eq!(unsaved().await, ["bucket"]);
         tiers.stores().begin_backup(&bucket.name).await.unwrap();
@@ -500,9 +518,15 @@ fn a_backup_before_the_way_back_keeps_the_reminder() {
         let key = ObjectKey::parse("k").unwrap();
         let id = VersionId::parse(&version.id).unwrap();
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(rewrite_version(object, &id, None, RewriteAction::Encrypt))
-            .await
-            .unwrap();
+        Box::pin(rewrite_version(
+            object,
+            &id,
+            None,
+            RewriteAction::Encrypt,
+            &RoomBudget::default(),
+        ))
+        .await
+        .unwrap();
         assert_eq!(back_up().await, ["bucket"]);
 
         store.remote.behave(Behaviour::Works);
