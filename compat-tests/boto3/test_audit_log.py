@@ -5,13 +5,14 @@ import os
 import shutil
 import subprocess
 import tempfile
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import boto3
 import pytest
 from harness.clients import error_of, s3_client
 from harness.cluster import Keys, http_status
+from harness.fetch import fetch
 from harness.names import fresh_name
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
@@ -87,7 +88,7 @@ def test_changes_of_s3_requests_name_the_key_the_client_and_the_request(server, 
     client.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
     version = client.put_object(Bucket=bucket, Key="k", Body=b"x")["VersionId"]
     named = {"Bucket": bucket, "Key": "k"}
-    until = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=9)
+    until = datetime.now(UTC).replace(microsecond=0) + timedelta(days=9)
     short = until - timedelta(days=5)
     policy = {
         "Version": "2012-10-17",
@@ -103,9 +104,7 @@ def test_changes_of_s3_requests_name_the_key_the_client_and_the_request(server, 
         client.delete_public_access_block(Bucket=bucket),
         client.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=default),
         client.put_object_retention(**named, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": until}),
-        client.put_object_retention(
-            **named, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": short}, BypassGovernanceRetention=True
-        ),
+        client.put_object_retention(**named, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": short}, BypassGovernanceRetention=True),
         client.put_object_legal_hold(**named, LegalHold={"Status": "ON"}),
         client.put_object_legal_hold(**named, LegalHold={"Status": "OFF"}),
         client.delete_object(**named, VersionId=version, BypassGovernanceRetention=True),
@@ -231,7 +230,7 @@ def test_each_deletion_by_a_lifecycle_rule_has_a_line(server, client):
     }
 
     def noted():
-        return [it for it in server.lines("change") if it["what"].startswith((plain, versioned))]
+        return [it for it in server.lines("change") if it["what"].startswith((f"{plain}/", f"{versioned}/"))]
 
     wait_until(lambda: len(noted()) >= len(owed), "a line for each deletion", 60)
     assert {(it["by"], it["action"], it["what"]) for it in noted()} == owed
@@ -265,6 +264,67 @@ def test_lines_name_what_a_request_touched(server, client):
         ("PutBucketAcl", "public-read-write"),
         ("DeleteBucketOwnershipControls", "none"),
     ]
+
+
+def test_the_list_says_who_removed_a_bucket_and_what_a_suspended_delete_destroyed(server, client):
+    bucket = fresh_name()
+    client.create_bucket(Bucket=bucket)
+    client.put_object(Bucket=bucket, Key="older")
+    client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    for key in ("older", "kept"):
+        client.put_object(Bucket=bucket, Key=key)
+    client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+    client.put_object(Bucket=bucket, Key="only")
+    client.delete_object(Bucket=bucket, Key="only")
+    client.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in ("older", "kept", "never")]})
+    assert {it["what"]: it["value"] for it in server.run("audit", "list", "--deleted", bucket)["entries"]} == {
+        f"{bucket}/only": "deleted",
+        f"{bucket}/older": "perhaps deleted",
+        f"{bucket}/kept": "added a delete marker",
+        f"{bucket}/never": "added a delete marker",
+    }
+
+    rule = {"ID": "all", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1000}}
+    client.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    client.delete_bucket_lifecycle(Bucket=bucket)
+    assert error_of(client.delete_bucket, Bucket=bucket) == (409, "BucketNotEmpty")
+    listed = client.list_object_versions(Bucket=bucket)
+    for it in listed["Versions"] + listed["DeleteMarkers"]:
+        client.delete_object(Bucket=bucket, Key=it["Key"], VersionId=it["VersionId"])
+    client.delete_bucket(Bucket=bucket)
+    changes = [(it["action"], it["value"]) for it in server.changes(bucket)]
+    assert changes[:2] == [("PutBucketVersioning", "Enabled"), ("PutBucketVersioning", "Suspended")]
+    assert changes[2][0] == "PutBucketLifecycleConfiguration" and "<Days>1000</Days>" in changes[2][1]
+    assert changes[3:] == [("DeleteBucketLifecycle", "none"), ("DeleteBucket", "")]
+    [removal] = server.run("audit", "list", "--deleted", f"{bucket}/other")["entries"]
+    assert (removal["action"], removal["by"]) == ("DeleteBucket", server.keys.access_key)
+
+
+def test_the_list_names_no_later_holder_of_a_key_id_and_says_anonymous(server, client):
+    bucket, keys = fresh_name(), Keys(fresh_name(), "s" * 20)
+    client.create_bucket(Bucket=bucket)
+    server.run("bucket", "feed", "enable", bucket)
+    anyone = {"Effect": "Allow", "Principal": "*", "Action": "s3:DeleteObject", "Resource": f"arn:aws:s3:::{bucket}/open"}
+    client.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": anyone}))
+    for key in ("open", "signed"):
+        client.put_object(Bucket=bucket, Key=key)
+    secret = server.folder / "secret"
+    secret.write_text(keys.secret_key)
+    create = ("key", "create", "--access-key", keys.access_key, "--secret-key-file", str(secret), "--name")
+    server.run(*create, "alice")
+    s3_client(server.endpoint, keys).delete_object(Bucket=bucket, Key="signed")
+    assert fetch("DELETE", f"{server.endpoint}/{bucket}/open", None, {})[0] == 204
+    server.run("key", "delete", keys.access_key)
+    server.run(*create, "carol")
+
+    def deleters():
+        entries = server.run("audit", "list", "--deleted", bucket)["entries"]
+        return len(entries) == 2 and {(it["by"], it["user"], it["account"]) for it in entries}
+
+    assert deleters() == {(keys.access_key, "alice", "root"), ("anonymous", "", "root")}
+    server.process.terminate()
+    server.start()
+    assert wait_until(deleters, "both events in the feed", 60) == {(keys.access_key, "", "root"), ("anonymous", "", "root")}
 
 
 def test_backups_and_wrong_admin_tokens_have_lines(server):

@@ -4,7 +4,7 @@
 use crate::{AdminState, caller::Caller, error::ApiError};
 use ringfort_admin_api::audit::{AuditEntry, AuditList, GetAudit};
 use ringfort_admin_api::figures::moment;
-use ringfort_catalog::audit::{RECENT_MAX, object_name};
+use ringfort_catalog::audit::{BY_ANONYMOUS, PERHAPS_DELETED, RECENT_MAX, object_name};
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use ringfort_wire::message::AuditQuestion;
@@ -105,10 +105,16 @@ async fn search_feed(
             let is_deletion = matches!(kind, EventKind::Delete | EventKind::DeleteMarkerCreated);
             let is_known = source.cause == Cause::Client && known.contains(&source.request_id);
             if is_deletion && !is_known && key.as_str().starts_with(start) {
+                // A later key may have taken the id of a deleted one.
                 let signer = keys.iter().find(|it| it.id == source.principal);
+                let signer = signer.filter(|it| it.created_ms <= event.time_ms);
+                // A null marker replaces its key's null version. The event does not say whether there was one.
+                let may_erase =
+                    kind != EventKind::Delete && event.version_id.as_deref() == Some("null");
                 entries.push(AuditEntry {
                     at_ms: event.time_ms,
                     by: match source.cause {
+                        Cause::Client if source.principal.is_empty() => BY_ANONYMOUS.to_owned(),
                         Cause::Client => source.principal.clone(),
                         other => format!("{other:?}").to_lowercase(),
                     },
@@ -118,6 +124,7 @@ async fn search_feed(
                     account: signer.map_or(&bucket.owner, |it| &it.owner).clone(),
                     action: ringfort_s3::event::event_name(&event).to_owned(),
                     what: object_name(name, key.as_str(), event.version_id.as_deref()),
+                    value: if may_erase { PERHAPS_DELETED } else { "" }.to_owned(),
                     ..AuditEntry::default()
                 });
             }

@@ -20,6 +20,11 @@ pub const RECENT_MAX: usize = 1_000;
 /// How many deletions of objects it remembers.
 const DELETIONS_MAX: usize = 10_000;
 
+/// Who has made a change, if the request had no signature.
+pub const BY_ANONYMOUS: &str = "anonymous";
+/// The effect of a request that may have destroyed an object.
+pub const PERHAPS_DELETED: &str = "perhaps deleted";
+
 /// A line's fields, as a JSON object.
 pub type AuditRecord = serde_json::Value;
 /// Gets every line of this process, whatever the log level.

@@ -13,7 +13,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{InvocationDigest, ObjectKey};
-use ringfort_types::manifest::ObjectHead;
+use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_wire::task::boxed;
 use std::cmp::Reverse;
 
@@ -40,6 +40,8 @@ pub struct DeleteResult {
     pub head: Option<Box<ObjectHead>>,
     /// Whether there was nothing to delete.
     pub was_absent: bool,
+    /// Whether the key's null version was an object, which a new null marker destroys. `None` if that is unknown.
+    pub had_null_object: Option<bool>,
 }
 
 impl DeleteResult {
@@ -178,17 +180,22 @@ impl ObjectHandle<'_> {
             )
             .await?;
 
-        let ballot = match committed.outcome {
-            Proposed::Written { ballot, .. } => ballot,
-            Proposed::AlreadyDone { record, .. } => record.ballot,
+        let (ballot, had_null_object) = match committed.outcome {
+            Proposed::Written {
+                ballot, replaced, ..
+            } => (ballot, has_null_object(&replaced.unwrap_or_default())),
+            Proposed::AlreadyDone { record, .. } => (record.ballot, None),
             Proposed::Refused(_) => return Ok(DeleteResult::of_absent(None)),
         };
         let marker = self
             .in_bucket(committed.reloaded.as_deref())
             .version_at(ballot);
-        Ok(marker.map_or_else(DeleteResult::default, |marker| {
-            DeleteResult::of_version(&marker, true)
-        }))
+        Ok(DeleteResult {
+            is_marker: marker.is_some(),
+            version: marker,
+            had_null_object,
+            ..DeleteResult::default()
+        })
     }
 
     async fn commit_removals(
@@ -241,6 +248,14 @@ impl ObjectHandle<'_> {
         }
         Ok(results)
     }
+}
+
+/// Whether a key's null version is an object. `None` if that version is an older one: the key's state does not say whether it
+/// still exists, or is a delete marker.
+fn has_null_object(state: &KeyState) -> Option<bool> {
+    let versions = state.versions();
+    let is_current = state.head.is_some() && versions.newest.is_some_and(|it| it.is_null);
+    versions.null.is_none().then_some(is_current)
 }
 
 /// Handles a request to delete `version` from an unversioned bucket. Returns `true` for any id other than `null`, because such a
@@ -310,7 +325,7 @@ fn remove(
         version: Some(version.clone()),
         is_marker: found.head.is_none(),
         head: found.head,
-        was_absent: false,
+        ..DeleteResult::default()
     };
     if removed.is_marker {
         edit.set_answer(WAS_MARKER.to_vec());

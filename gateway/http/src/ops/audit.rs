@@ -1,9 +1,9 @@
-//! Writes audit log entries for S3 requests that change permissions or locks, and for each object of a batch.
+//! Writes audit log entries for S3 requests that change permissions or what a bucket keeps, and for each object of a batch.
 //! Deletions are also remembered for `ringfort audit list`.
 
 use super::RequestContext;
 use ringfort_catalog::Bucket;
-use ringfort_catalog::audit::{AuditEvent, object_name, shortened};
+use ringfort_catalog::audit::{AuditEvent, BY_ANONYMOUS, PERHAPS_DELETED, object_name, shortened};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::WriteError;
 use ringfort_objects::{DeleteResult, ObjectHandle};
@@ -18,7 +18,7 @@ use ringfort_types::locks::{BucketLock, RetentionPeriod, lock};
 impl RequestContext {
     /// Writes an audit entry for a change to a bucket.
     pub(super) fn audit_change(&self, bucket: &Bucket, value: &str) {
-        let event = self.event(bucket.name.as_str(), value);
+        let event = self.event(bucket, bucket.name.as_str(), value);
         self.gateway.catalog().audit_log().record(&event);
     }
 
@@ -31,7 +31,7 @@ impl RequestContext {
         value: &str,
     ) {
         let name = object_name(bucket.name.as_str(), key.as_str(), Some(version.as_str()));
-        let event = self.event(&name, value);
+        let event = self.event(bucket, &name, value);
         self.gateway.catalog().audit_log().record(&event);
     }
 
@@ -58,17 +58,21 @@ impl RequestContext {
         version_id: Option<&str>,
         result: &Result<DeleteResult, OperationError>,
     ) -> &'static str {
+        let null = Some(VersionId::Null);
         let effect = match result {
-            Ok(deleted) if deleted.was_absent => return "did not exist",
-            Ok(deleted) if deleted.is_marker && version_id.is_none() => "added a delete marker",
-            Ok(deleted) if deleted.is_marker => "removed a delete marker",
-            Ok(_) => "deleted",
-            Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => "perhaps deleted",
+            Ok(it) if it.was_absent => return "did not exist",
+            Ok(it) if !it.is_marker => "deleted",
+            Ok(_) if version_id.is_some() => "removed a delete marker",
+            // While versioning is suspended, a new marker replaces the key's null version.
+            Ok(it) if it.version == null && it.had_null_object == Some(true) => "deleted",
+            Ok(it) if it.version == null && it.had_null_object.is_none() => PERHAPS_DELETED,
+            Ok(_) => "added a delete marker",
+            Err(OperationError::Write(WriteError::OutcomeUnknown(_))) => PERHAPS_DELETED,
             Err(_) => return "",
         };
         let what = object_name(bucket.name.as_str(), key, version_id);
         let audit_log = self.gateway.catalog().audit_log();
-        audit_log.remember_deletion(&self.event(&what, effect));
+        audit_log.remember_deletion(&self.event(bucket, &what, effect));
         effect
     }
 
@@ -95,13 +99,13 @@ impl RequestContext {
         );
     }
 
-    fn event<'a>(&'a self, what: &'a str, value: &'a str) -> AuditEvent<'a> {
+    fn event<'a>(&'a self, bucket: &'a Bucket, what: &'a str, value: &'a str) -> AuditEvent<'a> {
         AuditEvent {
-            by: self.key.as_ref().map_or("", |key| &key.id),
+            by: self.key.as_ref().map_or(BY_ANONYMOUS, |key| &key.id),
             user: self.key.as_ref().map_or("", |key| key.audit_user()),
             client: self.origin.address,
             request_id: &self.request_id,
-            account: self.account(),
+            account: self.key.as_ref().map_or(&bucket.owner, |key| &key.owner),
             action: self.routed.operation.name(),
             what,
             value,

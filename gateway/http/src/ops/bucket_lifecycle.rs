@@ -54,6 +54,7 @@ pub(super) async fn put(
 
     let catalog = request.gateway.catalog();
     catalog.set_lifecycle(bucket, Some(&lifecycle)).await?;
+    request.audit_change(bucket, &write_lifecycle(&lifecycle));
     let mut response = empty(StatusCode::OK);
     put_smallest(smallest, response.headers_mut());
     Ok(response)
@@ -69,6 +70,7 @@ pub(super) async fn delete(
         .catalog()
         .set_lifecycle(bucket, None)
         .await?;
+    request.audit_change(bucket, "none");
     Ok(empty(StatusCode::NO_CONTENT))
 }
 

@@ -40,5 +40,6 @@ pub(super) async fn put(
     let asked = read_versioning(document, bucket.versioning)?;
     let catalog = request.gateway.catalog();
     catalog.configure_versioning(bucket, asked).await?;
+    request.audit_change(bucket, asked.versioning.status().unwrap_or("none"));
     Ok(empty(StatusCode::OK))
 }

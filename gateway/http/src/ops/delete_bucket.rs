@@ -14,7 +14,10 @@ pub(super) async fn delete_bucket(
     bucket: &Bucket,
 ) -> Result<Response, OperationError> {
     match request.gateway.catalog().delete_bucket(bucket).await {
-        Ok(()) => Ok(empty(StatusCode::NO_CONTENT)),
+        Ok(()) => {
+            request.audit_change(bucket, "");
+            Ok(empty(StatusCode::NO_CONTENT))
+        }
         Err(CatalogError::BucketNotEmpty) => Err(not_empty(bucket).into()),
         Err(error) => Err(error.into()),
     }
