@@ -131,6 +131,8 @@ def test_a_preview_names_the_folder_the_condition_and_the_block(cluster, s3, buc
         return call(cluster, "POST policy/validate", kind="bucket", bucket=bucket, document=policy_of(*statements))["public_access"]
 
     assert [it["sentence"] for it in preview(reading(bucket, "/photos/*"))["rules"]] == [f"Anyone can download: {bucket}/photos/*"]
+    [rule] = preview(reading(bucket, "/*") | {"Action": ["s3:GetObjectVersion", "s3:DeleteObjectVersion"]})["rules"]
+    assert rule["sentence"] == f"Anyone can download versions, delete versions for good: {bucket}/*"
     assert preview(reading(bucket, "/photos/*"), reading(bucket, Effect="Deny"))["summary"] == "This bucket is private"
 
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(reading(bucket, Condition=CONDITIONS[1])))

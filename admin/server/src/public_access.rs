@@ -11,11 +11,15 @@ use ringfort_catalog::Bucket;
 use ringfort_policy::{Audience, Context, Effect, Mismatch, Request, Resources, Statement};
 
 const ARN: &str = "arn:aws:s3:::";
-const VERBS: [(&str, &str); 4] = [
+const VERBS: [(&str, &str); 8] = [
     ("GetObject", "download"),
     ("ListBucket", "list"),
     ("PutObject", "upload"),
     ("DeleteObject", "delete"),
+    ("GetObjectVersion", "download versions"),
+    ("ListBucketVersions", "list versions"),
+    ("DeleteObjectVersion", "delete versions for good"),
+    ("PutLifecycleConfiguration", "set rules that delete objects"),
 ];
 /// How the condition keys begin whose values are the same in all requests without a signature.
 const FIXED_KEYS: [&str; 3] = ["aws:principal", "aws:userid", "aws:username"];

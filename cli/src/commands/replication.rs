@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause after a check that has not ended the wait. The remote's owner may pay for each.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
-const NOTHING_REPLICATED: &str = "nothing is replicated: `ringfort replication create` sets it up";
+const NOTHING_REPLICATED: &str = "nothing is replicated, because no rule is in effect: `ringfort replication create` adds one, and S3's GetBucketReplication shows disabled ones";
 
 /// What to do.
 #[derive(Subcommand)]
