@@ -37,7 +37,7 @@ impl SpaceSurvey {
             return space.clone();
         }
         let answering = layout.nodes.iter().filter(|node| reports.has(node.id));
-        let asked = answering.map(|node| ask_node(layout, node.id, transport));
+        let asked = answering.map(|node| reports_of(layout, node.id, transport));
         let answers = futures_util::future::join_all(asked).await;
         // A disk whose room is not known gets nothing new.
         let unknown = layout.disks.iter().map(|it| (it.id, DiskReport::default()));
@@ -49,7 +49,7 @@ impl SpaceSurvey {
     }
 }
 
-async fn ask_node(
+async fn reports_of(
     layout: &Layout,
     node: NodeId,
     transport: &dyn Transport,
