@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 const UNPINNED: &[&str] = &[
     // The admin API and the output of commands, which the files `*.surface` and `openapi.json` cover.
     "cluster/admin-api/src/",
-    "cluster/wire/src/message/audit.rs",
     "admin/server/src/auth/oidc.rs StartOidc",
     "admin/server/src/auth/sign_in.rs",
     "admin/server/src/permissions.rs",
