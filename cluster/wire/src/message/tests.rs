@@ -324,7 +324,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 75] = [
+const KINDS: [(u16, &str); 78] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
