@@ -523,6 +523,7 @@ mod tests {
             partitions,
             replicas,
             replicas_least: replicas,
+            replicas_moved: 0,
             replicas_without_room: 0,
             replica_bytes: 0,
             bytes: 0,

@@ -381,7 +381,7 @@ fn a_former_member_supplies_what_no_member_can_read() {
         (vec![0], vec![1, 2, 3], true, true),
         (vec![0], vec![1, 2, 3], true, false),
     ] {
-        on_cluster_with(14, of(4, ""), async |cluster| {
+        on_cluster_with(14, of(4, ""), async move |cluster| {
             weigh(&cluster, &[3], 0).await;
             let client = fill(&cluster).await;
             send(&client, Method::PUT, "/plain/frail", "body").await;

@@ -58,7 +58,8 @@ fn the_first_object_of_a_new_store_is_soon_checked() {
         let (clients, checker) = (cluster.clients(1), Checker::new(&cluster));
         create_bucket(&clients, BUCKET).await.unwrap();
         checker.await_green(SHOWS_WITHIN).await.unwrap();
-        let put = Request::new(Method::PUT, &format!("/{BUCKET}/first"));
+        let path = format!("/{BUCKET}/first");
+        let put = Request::new(Method::PUT, &path);
         Client::new(&clients, SHOWS_WITHIN).ask(0, put).await;
         sleep(Duration::from_secs(80)).await;
         let report = checker.report().await.unwrap();
