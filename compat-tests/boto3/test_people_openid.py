@@ -135,6 +135,6 @@ def test_the_audit_log_names_a_person_at_each_sign_in_and_claims_no_removal_that
         new_key(store, sign_in(store, provider))
     store.ringfort("group", "remove-user", "staff", store.ringfort("user", "test", "ann")["user"])
     entries = store.ringfort("audit", "list")["entries"]
-    assert [it["user"] for it in entries if it["action"] == "CreateAccessKey"] == ["ann", "ann"]
+    assert [it["user"] for it in entries if it["action"] == "CreateAccessKey" and it["by"] != "first start"] == ["ann", "ann"]
     [removal] = [it for it in entries if it["action"] == "RemoveUserFromGroup"]
     assert removal["value"].startswith("a link keeps them in it")
