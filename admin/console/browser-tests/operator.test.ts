@@ -1,7 +1,7 @@
 // An operator's first day, with only the address and the key that the server has printed.
 
 import { test } from "vitest";
-import { field, file, fill, follow, press, region, see, setup, signIn, submit, upload } from "./browser";
+import { field, file, fill, follow, page, press, region, see, setup, signIn, submit, upload } from "./browser";
 import { inspect } from "./inspect";
 import { act, createTarget, replicate, sendEvents, startWebhook, storeFields } from "./services";
 import { deleteFolderAndBringBack, loseAndReplaceDisk, takeSnapshot } from "./steps";
@@ -20,6 +20,7 @@ async function moveIn() {
   await see("Ready to switch");
   await press("Switch");
   await field(`Nothing writes to ${setup.minio.s3} any more`).check();
+  await page.getByLabel("I have looked for MinIO’s hidden keys").check();
   await act("Switch");
   await see("Point your clients here");
   await inspect("import-done");
