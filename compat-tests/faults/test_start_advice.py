@@ -75,6 +75,16 @@ def test_a_lost_anchor_costs_no_object(stopped):
     assert s3.get_object(Bucket="kept", Key="k")["Body"].read() == BODY
 
 
+@pytest.mark.parametrize("stopped", [2], indirect=True)
+def test_the_welcome_tells_of_an_outage(stopped):
+    store, _ = stopped
+    shutil.rmtree(store.disks[1])
+    store.disks[1].mkdir()
+    (store.disks[1] / "new-disk").write_text("lost\n")
+    store.process.start()
+    assert "partitions lack a quorum" in store.process.log_with("is running, but")
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(("stopped", "lost"), [(2, [0]), (2, [1]), (3, [0, 1]), (3, [1, 2])], indirect=["stopped"])
 def test_disks_that_are_lost_for_good_are_replaced(stopped, lost):
