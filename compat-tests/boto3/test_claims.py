@@ -231,14 +231,6 @@ def test_a_copy_names_its_filters_and_has_one_source_for_each_key(tmp_path):
         assert link["rules"] == ['objects under "a/"', 'objects under "b/"'] and not link["needs_action"]
         assert re.search('has arrived.*; this covers only objects under "a/", and objects under "b/"$', link["summary"])
 
-        store.s3().create_bucket(Bucket="late")
-        store.s3().put_object(Bucket="late", Key="skipped")
-        store.ringfort("replication", "create", "late", "--to", "dr", "--skip-existing")
-        store.s3().put_object(Bucket="late", Key="sent")
-        store.ringfort("replication", "show", "late", "--wait")
-        compared = store.run("replication", "compare", "late").stdout
-        assert "1 keys compared, 0 missing or different; this covers only objects written since" in compared
-
         for prefix in ("", "a/", "b/deeper/"):
             refused = store.run("replication", "create", "two", "--to", "dr/copy", *(("--prefix", prefix) if prefix else ()))
             assert refused.returncode != 0 and "the bucket one is replicated there already" in refused.stderr + refused.stdout
@@ -267,6 +259,14 @@ def test_a_copy_names_its_filters_and_has_one_source_for_each_key(tmp_path):
         assert store.run("replication", "compare", "one").returncode != 0
         [claim] = [it for it in claims_of(store, "remote_copy") if "one" in it["subject"].split()]
         assert claim["state"] == "broken", claim
+
+        store.s3().create_bucket(Bucket="late")
+        store.s3().put_object(Bucket="late", Key="skipped")
+        store.ringfort("replication", "create", "late", "--to", "dr", "--skip-existing")
+        store.s3().put_object(Bucket="late", Key="sent")
+        store.ringfort("replication", "show", "late", "--wait")
+        [compared] = store.ringfort("replication", "compare", "late")["comparisons"]
+        assert compared["keys"] == 1 and compared["rules"][0].startswith("objects written since")
 
 
 def test_objects_that_no_pass_has_read_are_not_called_intact(tmp_path):

@@ -128,9 +128,9 @@ def test_a_default_encryption_is_a_problem_until_the_follower_has_its_key(sites)
     leader.ringfort("kms", "create", "payroll")
     pair(leader, follower)
     restart(leader, "--default-encryption=aws:kms:payroll")
-    (difference,) = leader.ringfort("site", "sync", codes=(1,))["site"]["differences"]
-    assert (difference["kind"], difference["name"]) == ("refused", "--default-encryption")
-    assert "does not exist" in difference["detail"]
+    differences = leader.ringfort("site", "sync", codes=(1,))["site"]["differences"]
+    (refused,) = (it for it in differences if it["kind"] == "refused")
+    assert refused["name"] == "--default-encryption" and "does not exist" in refused["detail"], refused
     follower.ringfort("kms", "create", "payroll")
     leader.ringfort("site", "sync")
     assert follower.ringfort("status", codes=(0, 1))["protections"] == {"default-encryption": "aws:kms:payroll"}

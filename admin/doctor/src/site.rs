@@ -197,7 +197,7 @@ fn replaced(site: &SiteInfo) -> Option<Finding> {
         ))
     };
     if let Some(what) = what(SiteDifferenceKind::Changed) {
-        let remedy = "Look up each change with `ringfort audit list` at the follower, and repeat any revocation at the leading site. Then run `ringfort site sync --overwrite` there, with `--revive replaced/ITEM` for each.";
+        let remedy = "Look up each change in the follower's audit log, and repeat any revocation at the leading site. Then run `ringfort site sync --overwrite` there, with `--revive replaced/ITEM` for each.";
         let risk = "A right that was revoked may work again at both sites.";
         return Some(problem(FindingCode::SiteReplaced, ABOUT, what, remedy).risking(risk));
     }
