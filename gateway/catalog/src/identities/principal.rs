@@ -201,14 +201,8 @@ impl Catalog {
             let keys = person.link_keys(&groups);
             keys.is_disjoint(&lost) || !keys.is_disjoint(&kept)
         };
-        if !kept.is_empty()
-            && self
-                .with_whole_lists()
-                .people(account)
-                .await?
-                .iter()
-                .all(stays)
-        {
+        let people = self.with_whole_lists().people(account).await?;
+        if !kept.is_empty() && people.iter().all(stays) {
             return Ok(());
         }
         Err(IdentityError::DeleteConflict(format!(
