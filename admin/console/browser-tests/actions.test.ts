@@ -339,7 +339,7 @@ test("the retry of a new operator goes on after any lost answer, but takes over 
   await fill({ Name: "contested" });
   await createUnanswered(operators);
   await send("POST", "keys", { role: "by-policy", user: "contested", owner: "ringfort:operators" });
-  await isRefused("Create", "exists");
+  await isRefused("Create", "There is already a user named contested");
 
   await fill({ Name: "retried" });
   await createUnanswered(operators);
