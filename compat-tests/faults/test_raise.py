@@ -172,11 +172,17 @@ def test_a_full_disk_delays_the_raise_until_it_has_room(tmp_path: Path) -> None:
     with ExitStack() as stack:
         stack.callback(subprocess.run, ["umount", point], check=True)
         unpack("e07a261", point)
-        subprocess.run(["dd", "if=/dev/zero", f"of={point}/filler", "bs=1M"], capture_output=True)
         store = Store(tmp_path, ["disk/server"])
         stack.callback(store.process.kill)
+        # A store that is upgraded in place has settings with its present paths.
+        store.start().stop()
+        settings = (store.data / "settings.json").read_bytes()
+        shutil.rmtree(store.data)
+        unpack("e07a261", point)
+        (store.data / "settings.json").write_bytes(settings)
+        subprocess.run(["dd", "if=/dev/zero", f"of={point}/filler", "bs=1M"], capture_output=True)
         store.process.start()
-        wait_until(lambda: "No space left" in why_unready(store.admin), "the cause", 60)
+        wait_until(lambda: "No space left" in why_unready(store.admin) or not store.process.is_alive, "the cause", 60)
         advice = why_unready(store.admin)
         assert "Free 1 MiB" in advice and "unsafe-recover" not in advice
         os.truncate(point / "filler", (point / "filler").stat().st_size - (1 << 20))
