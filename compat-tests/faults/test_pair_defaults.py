@@ -136,6 +136,27 @@ def test_a_default_encryption_is_a_problem_until_the_follower_has_its_key(sites)
     assert follower.ringfort("status", codes=(0, 1))["protections"] == {"default-encryption": "aws:kms:payroll"}
 
 
+def test_a_site_without_the_default_key_takes_replicas_but_no_uploads(sites):
+    leader, follower = sites
+    leader.ringfort("kms", "create", "payroll")
+    leader.s3().put_object(Bucket="data", Key="older", Body=b"plain")
+    pair(leader, follower, "--exclude", "data")
+    restart(leader, "--default-encryption=aws:kms:payroll")
+    leader.ringfort("site", "sync", codes=(1,))
+    with pytest.raises(AssertionError):  # It pairs, but exits with 1 for the missing key.
+        pair(leader, follower, "--include", "data")
+    leader.ringfort("site", "sync", codes=(1,))
+    wait_until(lambda: follower.s3().list_objects_v2(Bucket="data")["KeyCount"], "the replica", 120)
+    assert "ServerSideEncryption" not in follower.s3().head_object(Bucket="data", Key="older")
+
+    leader.stop()
+    follower.ringfort("replication", "promote", "--all")
+    restart(follower)
+    assert error_of(lambda: follower.s3().put_object(Bucket="data", Key="later"))[1] == "KMS.NotFoundException"
+    follower.ringfort("kms", "create", "payroll")
+    assert follower.s3().put_object(Bucket="data", Key="later")["ServerSideEncryption"] == "aws:kms"
+
+
 def test_a_replaced_revocation_stops_a_switch_until_an_operator_names_it(sites):
     old, new = sites
     old.ringfort("user", "create", "ann")

@@ -97,10 +97,23 @@ impl Catalog {
         text.map(parse_encryption).transpose()
     }
 
-    /// Records the default encryption of the paired site, unless this store or this process has a setting, even `none`.
+    /// Whether the default encryption was taken from the paired site, and this process states none of its own.
     ///
     /// # Errors
-    /// If its key cannot be used here, or the record could not be changed.
+    /// As [`Catalog::protections`].
+    #[boxed]
+    pub async fn has_copied_encryption(&self) -> Result<bool, CatalogError> {
+        let (name, stored) = (Protections::DEFAULT_ENCRYPTION, self.protections().await?);
+        let copied = stored.get(Protections::COPIED_ENCRYPTION);
+        let is_stated = self.protections.given.get(name).is_some();
+        Ok(!is_stated && copied.is_some() && copied == stored.get(name))
+    }
+
+    /// Records the default encryption of the paired site, unless this store or this process has a setting, even `none`. It does so
+    /// even without the key, because uploads must fail rather than be stored as plaintext.
+    ///
+    /// # Errors
+    /// If the record could not be changed, or the key of a default that was taken cannot be used here.
     #[boxed]
     pub async fn take_default_encryption(
         &self,
@@ -109,14 +122,20 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         let (name, stored) = (Protections::DEFAULT_ENCRYPTION, self.protections().await?);
         let is_own = stored.0.contains_key(name) || self.protections.given.0.contains_key(name);
-        let Some(text) = leader.get(name).filter(|_| !is_own) else {
+        let Some(text) = leader.get(name) else {
             return Ok(());
         };
-        self.check_named_key(&parse_encryption(text)?).await?;
-        let mut taken = Protections::default();
-        taken.set(name, text);
-        self.change_protections(by, &taken, Protections::gaps_filled_by)
-            .await
+        let encryption = parse_encryption(text)?;
+        if !is_own {
+            let mut taken = Protections::default();
+            taken.set(name, text);
+            taken.set(Protections::COPIED_ENCRYPTION, text);
+            self.change_protections(by, &taken, Protections::gaps_filled_by)
+                .await?;
+        } else if stored.get(Protections::COPIED_ENCRYPTION) != Some(text) {
+            return Ok(());
+        }
+        self.check_named_key(&encryption).await
     }
 
     /// Checks the KMS key that an encryption names, if it names one.

@@ -126,9 +126,12 @@ impl ObjectHandle<'_> {
     }
 
     /// Returns the encryption for new objects whose request specifies none: the bucket's default, or else the store's.
+    /// The paired site's replicas skip one that was copied from there, so they arrive even while its key is missing.
     pub async fn default_encryption(&self) -> Result<Option<ManagedEncryption>, OperationError> {
+        let (catalog, is_replica) = (&self.objects.catalog, self.actor.is_peer_site());
         match self.encryption_setting().and_then(|it| it.default.clone()) {
-            None => Ok(self.objects.catalog.default_encryption().await?),
+            None if is_replica && catalog.has_copied_encryption().await? => Ok(None),
+            None => Ok(catalog.default_encryption().await?),
             of_bucket => Ok(of_bucket),
         }
     }

@@ -38,6 +38,8 @@ impl Protections {
     pub const OFF: &str = "none";
     /// The encryption of new objects for which neither the request nor the bucket names any.
     pub const DEFAULT_ENCRYPTION: &str = "default-encryption";
+    /// No setting, but a note of the default encryption that was taken from the paired site.
+    pub(crate) const COPIED_ENCRYPTION: &str = "copied-encryption";
     /// The compression of new buckets. Operators can also change it while the store runs.
     pub const DEFAULT_COMPRESSION: &str = "default-compression";
     /// The region in signatures.
@@ -73,7 +75,7 @@ impl Protections {
 
     /// The settings that are on, with their values.
     pub fn in_force(&self) -> impl Iterator<Item = (&str, &str)> {
-        let names = self.0.keys();
+        let names = self.0.keys().filter(|it| *it != Self::COPIED_ENCRYPTION);
         names.filter_map(|name| Some((name.as_str(), self.get(name)?)))
     }
 

@@ -1,7 +1,7 @@
 //! What a follower does with the leader's recorded settings, so that a promotion weakens nothing silently.
 //!
-//! It takes the default compression. It takes the default encryption unless it has a setting of its own, or lacks the key. It reports
-//! what it cannot take. No fence covers these writes: a late one only fills a gap, or the next offer corrects it.
+//! It takes the default compression. It takes the default encryption unless it has a setting of its own. It reports what it
+//! cannot take, and a missing key. No fence covers these writes: a late one only fills a gap, or the next offer corrects it.
 
 use crate::inventory::Item;
 use crate::protocol::{Offer, PROTECTIONS};
@@ -41,12 +41,14 @@ impl Sites {
         let own = skip_damaged(self.recorded_protections().await)?.unwrap_or_default();
         let refuse = |name: &str| {
             let [there, here] = [&leader, &own].map(|it| it.get(name).unwrap_or(Protections::OFF));
-            let cause = failure.as_deref();
-            let cause = cause.filter(|_| name == Protections::DEFAULT_ENCRYPTION);
-            let next = cause.unwrap_or(RESTART);
-            let why = format!("{there} at the leader, but {here} at the follower: {next}");
+            let why = format!("{there} at the leader, but {here} at the follower: {RESTART}");
             difference(Refused, &format!("--{name}"), why)
         };
-        Ok(own.lacking_from(&leader).into_iter().map(refuse).collect())
+        let mut lacking = own.lacking_from(&leader);
+        let name = Protections::DEFAULT_ENCRYPTION;
+        let failure = failure.filter(|_| leader.get(name).is_some());
+        lacking.retain(|it| failure.is_none() || *it != name);
+        let failed = failure.map(|why| difference(Refused, &format!("--{name}"), why));
+        Ok(lacking.into_iter().map(refuse).chain(failed).collect())
     }
 }
