@@ -157,6 +157,29 @@ def test_a_site_without_the_default_key_takes_replicas_but_no_uploads(sites):
     assert follower.s3().put_object(Bucket="data", Key="later")["ServerSideEncryption"] == "aws:kms"
 
 
+def test_a_bucket_goes_back_only_once_the_leader_has_its_changed_settings(sites):
+    leader, follower = sites
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
+    leader.s3().put_bucket_policy(Bucket="data", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    pair(leader, follower)
+    settle(leader)
+    leader.ringfort("replication", "failover", "data", timeout_seconds=180)
+
+    encryption = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
+    for item, tighten in (
+        ("bucket/data", lambda it: it.delete_bucket_policy(Bucket="data")),
+        ("settings/data", lambda it: it.put_bucket_encryption(Bucket="data", ServerSideEncryptionConfiguration=encryption)),
+    ):
+        tighten(follower.s3())
+        for which in ("data", "--all"):
+            refused = follower.run("replication", "failover", which)
+            assert refused.returncode == 1 and f"{item} was changed only at this site" in refused.stderr, refused
+        tighten(leader.s3())
+        leader.ringfort("site", "sync", codes=(0, 1))
+    follower.ringfort("replication", "failover", "data", timeout_seconds=180)
+    assert leader.s3().put_object(Bucket="data", Key="later")["ServerSideEncryption"] == "AES256"
+
+
 def test_a_replaced_revocation_stops_a_switch_until_an_operator_names_it(sites):
     old, new = sites
     old.ringfort("user", "create", "ann")

@@ -1,6 +1,6 @@
 //! Reverses the flow of identities and settings, beside a switch of all buckets. An unpaired site has nothing to reverse.
 
-use crate::inventory::{bucket_of, is_linked};
+use crate::inventory::{BUCKET, SETTINGS, bucket_of, digest, is_linked};
 use crate::job::Task;
 use crate::obstacles::{explain, is_kept};
 use crate::plan::kind_of;
@@ -10,7 +10,7 @@ use crate::{SiteError, Sites};
 use ringfort_admin_api::failover::{Handover, RoleChange};
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::site::{REPLACED, SiteDifferenceKind};
-use ringfort_admin_api::step::StepSite::Leader;
+use ringfort_admin_api::step::{Step, StepAction, StepSite::Leader};
 use ringfort_catalog::Bucket;
 use ringfort_replication::{Obstacle, SITE_REMOTE, refusal};
 use ringfort_wire::task::boxed;
@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 const KEPT: &str = "the other site has buckets of its own, which now follow to this site";
 const LINK: &str = "Finish any import or clone into it, and mend what `ringfort site sync` reports. To leave it behind, repeat `ringfort site create` with --exclude.";
+const REPEAT: &str = "Save this site's settings with `ringfort export`. At the other site, repeat all the changes that should stay, and run `ringfort site sync`. With `--overwrite --revive=bucket/NAME`, that command instead undoes them, and this site's changes to other buckets' settings.";
 
 impl Sites {
     /// Makes this site the leader, without asking the other. Once this returns, no identity of the other's can arrive.
@@ -87,7 +88,11 @@ impl Sites {
             }
         }
         if !is_leading {
-            return Ok(None);
+            if request.force {
+                return Ok(None);
+            }
+            let changed = self.changed_buckets(request).await?;
+            return Ok((!changed.is_empty()).then(|| refusal(request, &changed)));
         }
         self.work_in_turn(Task::Link).await?;
         let pairing = self.pair().await?.pairing;
@@ -141,6 +146,35 @@ impl Sites {
             is_refused,
             ..refusal(request, &obstacles)
         }))
+    }
+
+    /// The buckets that this follower would hand back with settings that it has changed. Settings never flow to the leader, so
+    /// clients would lose those changes. The last report may be too old to list them.
+    #[boxed]
+    async fn changed_buckets(&self, request: &RoleChange) -> Result<Vec<Obstacle>, SiteError> {
+        let pair = self.pair().await?;
+        let ledger = self.ledger(pair.pairing.fingerprint).await?;
+        let agreed = ledger.map(|it| it.agreed).unwrap_or_default();
+        let mut buckets = self.buckets_to_switch().await?;
+        buckets.retain(|it| request.all || request.bucket.as_deref() == Some(it.name.as_str()));
+        buckets.retain(|it| !request.waives(&it.owner));
+        let mut obstacles = Vec::new();
+        for bucket in buckets {
+            for kind in [BUCKET, SETTINGS] {
+                let item = format!("{kind}{}", bucket.name.as_str());
+                let received = agreed.get(&digest(&pair.secret, item.as_bytes())).copied();
+                let own = self.read_item(&pair.secret, &item).await?;
+                let is_changed = received.is_some() && received != own.map(|it| it.entry.digest);
+                if is_changed && !pair.pairing.pending.contains(&item) {
+                    obstacles.push(Obstacle {
+                        account: None,
+                        why: format!("{item} was changed only at this site"),
+                        steps: vec![Step::new(StepAction::Manual, REPEAT)],
+                    });
+                }
+            }
+        }
+        Ok(obstacles)
     }
 
     /// The account that an item belongs to here. If that cannot be read, no account's waiver covers the item.
