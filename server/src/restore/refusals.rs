@@ -60,6 +60,11 @@ pub(super) fn of_selection(request: &RestoreRequest, folder: &Path, refusal: &Re
             let text = "To keep them, put the copy back afresh, or remove the prefix `unpinned-` from its files. Then repeat this command.";
             vec![Step::new(StepAction::Manual, text)]
         }
+        Refusal::Leftovers(_) => {
+            let text = "Copy the backup into an empty folder, or move the later segment files out of this one. Then repeat this command.";
+            let keep = keep_everything(request).only_if("this folder has held no other copy");
+            vec![Step::new(StepAction::Manual, text), keep]
+        }
         Refusal::NeedsChoice { at_ms, missing, .. } => {
             let at = moment(*at_ms);
             let command = command(request, &format!(" --pin {at}"));

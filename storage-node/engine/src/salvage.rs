@@ -43,6 +43,8 @@ pub struct LogReader {
     pub(crate) strays: BTreeSet<u64>,
     pub(crate) inventory: Option<Inventory>,
     has_anchor: bool,
+    /// The anchor's synced position, unless it lies in a stray.
+    pub(crate) anchored: Option<Position>,
     /// The position up to which the log is known to be synced. Bad bytes before it are damage. Bad bytes after it are a write
     /// that a crash interrupted, and that was never acknowledged.
     synced: Position,
@@ -122,6 +124,7 @@ impl LogReader {
             strays,
             inventory,
             has_anchor: anchor.is_some(),
+            anchored,
             synced: proven.max(anchored).unwrap_or_default(),
         }))
     }

@@ -13,6 +13,7 @@
 use crate::disk::{Disk, is_full};
 use crate::hole_list;
 use crate::inventory::Inventory;
+use crate::salvage::LogReader;
 use crate::segment::file::{SegmentFile, segment_name};
 use crate::segment::location::Position;
 use crate::segment::record_format::COMMIT_ALIGN;
@@ -69,6 +70,32 @@ pub(crate) fn find(
         older.clear();
     }
     Ok(&older | &beyond)
+}
+
+/// Returns the segment that was still in use when it was copied, if later ones follow that neither the anchor nor the inventory
+/// knows. Those may come from a history that a restore has dropped, or hold the very changes that the next one must undo.
+///
+/// A log closes a segment before it writes to the next. So neither a snapshot looks like this, nor the copy of a tool that lists the
+/// files first. A copy that took the later segments in a further pass does, so [`find`] cannot count them as strays.
+pub(crate) fn end_before_leftovers(disk: &dyn Disk, log: &LogReader) -> io::Result<Option<u64>> {
+    let Some((anchored, synced)) = log.anchored.zip(log.synced()) else {
+        return Ok(None);
+    };
+    let all = log.segments();
+    let listed = log.inventory.as_ref().and_then(|it| it.segments.last());
+    // A log creates the next segment before it closes one, so a single later file counts only if its records prove a sync.
+    let reached = synced.segment.max(*all.iter().nth_back(1).unwrap_or(&0));
+    let is_suspect = |it: &u64| (anchored.segment..reached).contains(it) && Some(it) >= listed;
+    for segment in all.into_iter().filter(is_suspect) {
+        let (end, is_closed) = end_of(disk, log.ids(), segment)?;
+        let offset = end.next_multiple_of(COMMIT_ALIGN);
+        // A segment in use has room left. One that has lost its end marker has none.
+        let is_in_use = !is_closed && log.file_len(segment) > Some(offset + COMMIT_ALIGN);
+        if is_in_use && (segment, offset) >= (anchored.segment, anchored.offset) {
+            return Ok(Some(segment));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the offset at which a segment's contents end, and whether it has an end marker.

@@ -7,8 +7,9 @@ use crate::disk::sectors::confirming;
 use crate::inventory::{Inventory, Notes};
 use crate::pin::{LogFacts, PinFile};
 use crate::salvage::{Entry, LogItem, LogReader};
-use crate::segment::file::segment_number;
+use crate::segment::file::{segment_name, segment_number};
 use crate::segment::location::Position;
+use crate::strays::end_before_leftovers;
 use ringfort_ring::id::{ClusterId, DiskId};
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::{BucketId, RowKey};
@@ -76,6 +77,9 @@ pub enum Refusal {
     SetAside,
     #[error("its anchor is missing or damaged")]
     NoAnchor,
+    /// Holds the name of the segment in which the log ends.
+    #[error("its log ends in {0}, so the later segment files seem left over from another copy")]
+    Leftovers(String),
 }
 
 impl From<Refusal> for io::Error {
@@ -136,7 +140,10 @@ impl Selection {
             }
             (CopyKind::Atomic | CopyKind::Auto(PinChoice::None), _) => false,
             (_, None) if is_pin_damaged => return Err(Refusal::DamagedPin),
-            (CopyKind::Auto(PinChoice::Held), None) => false,
+            (CopyKind::Auto(PinChoice::Held), None) => match end_before_leftovers(&*disk, &log)? {
+                Some(last) => return Err(Refusal::Leftovers(segment_name(last))),
+                None => false,
+            },
             (CopyKind::Pinned | CopyKind::Auto(PinChoice::At(_)), None) => {
                 return Err(Refusal::NoPin);
             }

@@ -196,6 +196,65 @@ fn segments_after_a_stop_count_only_if_they_continue_the_log() {
     }
 }
 
+/// A snapshot, or a stopped backup of an earlier release, is copied over a folder whose log is longer.
+#[test]
+fn segments_after_one_in_use_need_a_choice() {
+    for has_notes in [true, false] {
+        let (disk, engine) = with_inventory();
+        engine.quiet();
+        let last = engine.newest_segment();
+        let backup = disk.copy_of_synced();
+        if !has_notes {
+            erase_notes(&backup);
+        }
+        write_rows(&engine, ROWS..2 * ROWS);
+        let folder = disk.copy_of_synced();
+        update(&folder, &backup);
+        let refusal = select(&folder, AUTO).unwrap_err();
+        assert!(matches!(refusal, Refusal::Leftovers(it) if it == segment_name(last)));
+
+        let kept = folder.copy_of_synced();
+        restore(&kept, KEEP_ALL).unwrap();
+        assert!(
+            open(&kept)
+                .unwrap()
+                .row(&key(2 * ROWS - 1))
+                .unwrap()
+                .is_some()
+        );
+
+        for number in last + 1..=engine.newest_segment() {
+            folder.remove(&segment_name(number)).unwrap();
+        }
+        assert_eq!(restore(&folder, AUTO).unwrap(), [""; 0]);
+        assert_eq!(open(&folder).unwrap().stats().rows, u64::from(ROWS));
+    }
+}
+
+#[test]
+fn a_torn_copy_keeps_its_later_segments_unasked() {
+    let (disk, engine) = with_inventory();
+    engine.quiet();
+    let last = segment_name(engine.newest_segment());
+    let earlier = disk.copy_of_synced();
+    write_rows(&engine, ROWS..2 * ROWS);
+    engine.quiet();
+
+    // Either the anchor is older than the segments, or one segment is older than the anchor.
+    for early in [ANCHOR_NAME, last.as_str()] {
+        let copy = disk.copy_of_synced();
+        update_some(&copy, &earlier, |it| it == early);
+        restore(&copy, AUTO).unwrap();
+        assert!(
+            open(&copy)
+                .unwrap()
+                .row(&key(2 * ROWS - 1))
+                .unwrap()
+                .is_some()
+        );
+    }
+}
+
 #[test]
 fn the_pin_of_an_earlier_copy_undoes_nothing() {
     let (disk, engine) = with_inventory();
