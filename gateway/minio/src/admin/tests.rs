@@ -180,6 +180,31 @@ async fn another_accounts_keys_stay_as_they_are() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_user_that_holds_roots_service_accounts_is_neither_disabled_nor_removed() {
+    let store = Store::new().await;
+    let name = "minioadmin".to_owned();
+    let root = NewKey {
+        id: Some(name.clone()),
+        ..NewKey::drawn(Role::Admin)
+    };
+    store.catalog.create_key(root).await.unwrap();
+    let holder = NewIdentity {
+        name,
+        ..NewIdentity::default()
+    };
+    let created = store
+        .catalog
+        .create_identity("root", IdentityKind::User, holder);
+    created.await.unwrap();
+    for call in [
+        "set-user-status?accessKey=minioadmin&status=disabled",
+        "remove-user?accessKey=minioadmin",
+    ] {
+        assert_eq!(store.call(&store.root, call, Vec::new()).await, 403);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_disabled_users_service_accounts_are_denied() {
     let store = Store::new().await;
     store.give_ann("readonly").await;

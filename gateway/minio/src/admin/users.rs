@@ -185,7 +185,7 @@ pub(super) async fn set_status(call: &mut Call) -> AdminResult {
     let is_enabled = read_status(&status)?;
     call.changes(&format!("user/{name}"), status_name(is_enabled));
     let user = call.subject(KIND, &name, &["iam:UpdateAccessKey"]).await?;
-    refuse_self(call, &user)?;
+    refuse_self_and_root(call, &user).await?;
     let key = main_key(call, &user).await?;
     switch(call, &user, key, None, is_enabled).await
 }
@@ -221,15 +221,21 @@ pub(super) async fn remove(call: &mut Call) -> AdminResult {
         &REMOVE_ORDINARY,
         &REMOVE,
     )?;
-    refuse_self(call, &user)?;
+    refuse_self_and_root(call, &user).await?;
     let catalog = call.catalog.pinned_to(&user, KIND);
     catalog.purge_identity(&user.account, KIND, &name).await?;
     Ok(Reply::empty(200))
 }
 
-fn refuse_self(call: &Call, user: &Identity) -> AdminResult<()> {
+async fn refuse_self_and_root(call: &Call, user: &Identity) -> AdminResult<()> {
     if call.is_caller(user) {
         let why = "A user cannot remove itself or change its own status";
+        return Err(AdminError::denied(why));
+    }
+    // An import gives root's service accounts a user with root's name. The root key is not that user's, and would keep working.
+    let namesake = call.catalog.stored_key(&user.name).await?;
+    if namesake.is_some_and(|it| it.owner == user.account && it.terms.user.is_none()) {
+        let why = "This is a root user, whose key would keep working. Use `mc admin user svcacct` for its service accounts";
         return Err(AdminError::denied(why));
     }
     Ok(())
