@@ -74,9 +74,9 @@ impl Objects {
         Ok(())
     }
 
-    /// The keys and ids of a bucket's versions whose bodies are lost: about a thousand open losses, and as many accepted ones. The
-    /// flag says whether it has met other open damage that may make a version unreadable. Without `may_mend`, no version is
-    /// named, and lost bodies count as such damage.
+    /// The keys and ids of a bucket's versions whose bodies are lost, each with whether that is accepted: about a thousand open
+    /// losses, and as many accepted ones. The last flag says whether it has met other open damage that may make a version
+    /// unreadable. Without `may_mend`, no version is named, and lost bodies count as such damage.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -85,7 +85,7 @@ impl Objects {
         &self,
         bucket: &str,
         may_mend: bool,
-    ) -> Result<(Vec<(String, String)>, bool), CatalogError> {
+    ) -> Result<(Vec<(String, String, bool)>, bool), CatalogError> {
         let log = DamageLog::new(self.clone(), VerificationPace::default());
         let (mut lost, mut has_more) = (Vec::new(), false);
         for is_accepted in [false, true] {
@@ -99,7 +99,7 @@ impl Objects {
                         DamageCause::BodyLost | DamageCause::TieredBodyLost
                             if may_mend && it.subject != METADATA =>
                         {
-                            lost.push((it.key, it.version_id));
+                            lost.push((it.key, it.version_id, is_accepted));
                         }
                         DamageCause::WrongParity => {}
                         _ => has_more |= !is_accepted,

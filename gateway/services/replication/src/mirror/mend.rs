@@ -27,7 +27,7 @@ impl Link {
         // The remote's rights may be limited to a rule's prefix.
         let rule = (self.rules.rules_to(&self.destination)).find(|it| !it.prefix().is_empty());
         let key = rule.map_or("test", |it| it.prefix());
-        let answer = self.call::<(Vec<(ObjectKey, String)>, bool)>(key, checkup, None);
+        let answer = self.call::<(Vec<(ObjectKey, String, bool)>, bool)>(key, checkup, None);
         let (lost, has_damage) = match answer.await {
             // Release 0.6.0 does not know the message. No planned switch goes to such a site.
             Err(ReplicationError::Remote(Refused { message, .. })) if message == MALFORMED => {
@@ -39,9 +39,9 @@ impl Link {
             true => Err(ReplicationError::invalid(DAMAGED_THERE)),
             false => Ok(()),
         };
-        for (key, id) in lost {
+        for (key, id, is_accepted) in lost {
             let work = KeyWork::new(key, SyncReason::Check);
-            let sent = KeyTask::new(self, &work).send_again(id).await;
+            let sent = KeyTask::new(self, &work).send_again(id, is_accepted).await;
             outcome = outcome.and(sent);
         }
         outcome
@@ -49,9 +49,10 @@ impl Link {
 }
 
 impl KeyTask<'_> {
-    /// Does nothing if the version is gone here, or an operator has accepted its loss here.
+    /// Does nothing if the version is gone here, or if it is lost here too and an operator has accepted that at either site.
+    /// `is_accepted` is the follower's word.
     #[boxed]
-    async fn send_again(&self, id: String) -> Result<(), ReplicationError> {
+    async fn send_again(&self, id: String, is_accepted: bool) -> Result<(), ReplicationError> {
         let (link, object) = (self.link, self.object());
         let named = VersionId::parse(&id).map_err(OperationError::from)?;
         let Some(mut version) = object.find_if_present(&named, true).await? else {
@@ -59,8 +60,10 @@ impl KeyTask<'_> {
         };
         let (bucket, head) = (link.bucket.reference.id, &version.head);
         match link.objects.logged_damage(bucket, object.key, head).await? {
-            Some(LoggedDamage::Accepted) => return Ok(()),
-            Some(LoggedDamage::Open(_)) => return Err(ReplicationError::invalid(DAMAGED_AT_BOTH)),
+            Some(LoggedDamage::Open(_)) if !is_accepted => {
+                return Err(ReplicationError::invalid(DAMAGED_AT_BOTH));
+            }
+            Some(_) => return Ok(()),
             None => {}
         }
         let place = (id.as_str(), head.modified_ms);
