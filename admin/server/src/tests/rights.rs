@@ -74,7 +74,9 @@ async fn check_admitted(process: &Process, who: &str, key: Option<&AccessKey>, e
     let refusal = if key.is_some() { 403 } else { 401 };
     let expected: BTreeSet<&str> = expected.iter().flat_map(|list| list.split(", ")).collect();
     for (route, _) in routes() {
-        let status = process.send(&route, &headers, &Value::Null).await.status;
+        // Its handler checks the right, and is reached only with a valid query.
+        let asked = route.replace("/past", "/past?at_ms=1");
+        let status = process.send(&asked, &headers, &Value::Null).await.status;
         if expected.contains(route.as_str()) {
             assert!(
                 ![401, 403, 405].contains(&status),

@@ -185,6 +185,7 @@ async fn the_user_that_holds_roots_service_accounts_is_neither_disabled_nor_remo
     let name = "minioadmin".to_owned();
     let root = NewKey {
         id: Some(name.clone()),
+        name: "admin".to_owned(),
         ..NewKey::drawn(Role::Admin)
     };
     store.catalog.create_key(root).await.unwrap();
