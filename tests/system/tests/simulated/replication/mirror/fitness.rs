@@ -45,10 +45,19 @@ async fn accept_losses(site: &Site) {
     gateway.damage().accept(&query, &|_| ()).await.unwrap();
 }
 
-/// One try of `replication show --wait`.
+/// The outcome of `replication show --wait`, given half a minute.
 async fn is_confirmed(leader: &Site) -> bool {
-    let checked = leader.replicator().check_copies("bucket", None).await;
-    matches!(checked.unwrap().arrival(), Arrival::Confirmed)
+    let mut position = None;
+    for _ in 0..30 {
+        let checked = leader.replicator().check_copies("bucket", position).await;
+        let checked = checked.unwrap();
+        match checked.arrival() {
+            Arrival::Waiting(_) => position = Some(checked.position),
+            ended => return matches!(ended, Arrival::Confirmed),
+        }
+        pass_seconds(1).await;
+    }
+    false
 }
 
 #[test]
