@@ -114,11 +114,7 @@ fn two_ways_agree_and_fall_silent() {
         pass_seconds(20).await;
         for site in [&here, &there] {
             let requests = site.wire.requests.lock();
-            assert!(
-                requests
-                    .iter()
-                    .all(|it| it.starts_with("GET") || it.contains("=ExchangeRoles"))
-            );
+            assert!(requests.iter().all(|it| is_routine(it)), "{requests:?}");
         }
     });
 }
@@ -135,10 +131,16 @@ fn a_replica_triggers_nothing() {
         here.catch_up().await;
         there.catch_up().await;
         let requests = there.wire.requests.lock();
-        // Checks and the exchange of roles go on anyway. No version or label goes back, and no key is surveyed.
-        let is_routine = |it: &String| it.starts_with("GET") || it.contains("=ExchangeRoles");
-        assert!(requests.iter().all(is_routine), "{requests:?}");
+        // No version or label goes back, and no key is surveyed.
+        assert!(requests.iter().all(|it| is_routine(it)), "{requests:?}");
     });
+}
+
+/// Checks and the exchange of roles go on while nothing changes.
+fn is_routine(request: &str) -> bool {
+    // The digest of the message `Checkup(false)`, which asks for the destination's damage.
+    let checkup = "=ListReplicas&length=2&digest=928d2f9f582b4423";
+    request.starts_with("GET") || request.contains("=ExchangeRoles") || request.contains(checkup)
 }
 
 #[test]

@@ -313,14 +313,13 @@ fn an_upload_keeps_the_encryption_that_it_began_with() {
             assert_eq!(sent.header(SHA256).unwrap(), sha256(body));
             // The same bytes get the same ETag, so a late retry does not invalidate the client's list.
             let copy = Customer(3).source("bucket/source", kind.read(&part));
-            kind.confirmed(
-                &root,
-                copy.header(
-                    "x-amz-copy-source-range",
-                    &format!("bytes=2-{}", body.len() + 1),
-                ),
-            )
-            .await;
+            let range = format!("bytes=2-{}", body.len() + 1);
+            let copy = copy.header("x-amz-copy-source-range", &range);
+            if kind == Plain {
+                assert_eq!(root.status(copy).await, 400, "it would become plaintext");
+            } else {
+                kind.confirmed(&root, copy).await;
+            }
             assert_stored_as(kind, &root, &key, Some(&id), body).await;
             kind.assert_reads(&root, &format!("{upload}&part&partNumber=1"), body)
                 .await;
