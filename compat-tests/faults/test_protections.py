@@ -225,6 +225,21 @@ def test_a_set_up_file_revives_a_key_only_by_a_command_or_with_a_new_secret(stor
     assert all(store.accepts(name, NEW) for name in names)
 
 
+def test_a_restart_does_not_reopen_a_bucket_that_its_file_declares_public(store, tmp_path):
+    file = tmp_path / "public.yaml"
+    file.write_text("buckets: {assets: {policy: download}}")
+    store.restart("--setup", file)
+    store.s3().delete_bucket_policy(Bucket="assets")
+
+    store.restart("--setup", file)
+    with pytest.raises(ClientError, match="NoSuchBucketPolicy"):
+        store.s3().get_bucket_policy(Bucket="assets")
+    assert "`policy` of the bucket assets" in store.finding("stale-secret")
+    store.ringfort("apply", file, "--yes")
+    store.s3().get_bucket_policy(Bucket="assets")
+    wait_until(lambda: not store.findings("stale-secret"), "the end of the finding", 60)
+
+
 @pytest.fixture
 def other(tmp_path):
     (tmp_path / "other").mkdir()

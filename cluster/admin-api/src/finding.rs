@@ -400,8 +400,8 @@ findings! {
     SettingsConflict = "settings-conflict", Cluster, [], "Restart it with the settings that `ringfort status` shows, or state the new ones on every process.";
     /// The store's default compression has no effect, because the feature level is too low.
     CompressionWaits = "compression-waits", Cluster, [], "Once you no longer need to go back to the previous release, run `ringfort layout apply --level 7`.";
-    /// A start has not applied a secret from a variable or a set-up file, because it may be one that was revoked.
-    StaleSecret = "stale-secret", Cluster, [], "Correct the variable or the file, and restart. Or set its secret with the command that the finding names.";
+    /// A start has not applied a value from a variable or a set-up file, because that may undo a revocation.
+    StaleSecret = "stale-secret", Cluster, [], "Correct the variable or the file, and restart. Or set the value with the command that the finding names.";
     /// A disk takes five times as long as the others to answer.
     DiskLagging = "disk-lagging", Cluster, [SameSubject(&[DiskSlow])], "Check the device, and what else uses it. `ringfort trace` shows who waits.";
     /// Calls to a node take five times as long as others, and it reports no slow disk.

@@ -5,6 +5,8 @@
 //!
 //! The register of a revoked secret has a suffix, and the load of a backup skips only those. A removed user, group, role or
 //! policy counts as a revoked secret too: its id stands for the key's, and the name of its register for the secret.
+//!
+//! The other values of a set-up file become known in the same way: an item stands for the key, and a field's value for the secret.
 
 use crate::access_keys::{self, register_name};
 use crate::identities::Entity;
@@ -27,8 +29,8 @@ const INHERITED: &str = "known-secret/inherited";
 /// Ends the register of a secret that was replaced or revoked.
 const REVOKED: &str = "-revoked";
 
-/// A secret that a variable or a set-up file gives to an access key.
-#[derive(Clone)]
+/// A secret that a variable or a set-up file gives to an access key, or another value of such a file.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OfferedSecret {
     /// The key's id.
     pub key_id: String,
@@ -36,8 +38,6 @@ pub struct OfferedSecret {
     pub secret: String,
     /// Whether the key has it now.
     pub is_current: bool,
-    /// Whether the source also wants the key enabled.
-    pub enables: bool,
 }
 
 impl Catalog {
@@ -112,31 +112,14 @@ impl Catalog {
             && unless_lost(self.registers.read_raw(register).await)?.is_none())
     }
 
-    /// The job that names the keys whose offers a start has refused, for as long as they differ from the store. Never returns.
+    /// Call this after applying a value of a set-up file. No start applies it again if that would undo a revocation.
+    ///
+    /// # Errors
+    /// If the register could not be changed.
     #[boxed]
-    pub async fn report_refused_secrets(&self, refused: &[OfferedSecret], remedy: &str) {
-        let look = || async {
-            let mut stale = Vec::new();
-            for offer in refused {
-                let key = match self.known_key(&offer.key_id).await {
-                    Err(error) if error.is_secret_lost() => None,
-                    found => found?,
-                };
-                let key = key.filter(|it| !(offer.enables && it.terms.is_inactive));
-                if key.is_none_or(|it| it.secret != offer.secret) {
-                    stale.push(offer.key_id.as_str());
-                }
-            }
-            let keys = match stale[..] {
-                [] => return Ok(None),
-                [id] => format!("the key {id}"),
-                [id, ..] => format!("the key {id} and {} more", stale.len() - 1),
-            };
-            Ok(Some(format!(
-                "A start has not applied its secret for {keys}, which may have been replaced, disabled or deleted. {remedy}"
-            )))
-        };
-        self.report_objection(&|| look().boxed()).await;
+    pub async fn remember_applied(&self, offer: &OfferedSecret) -> Result<(), CatalogError> {
+        let id = &offer.key_id;
+        unless_obstacle(id, self.remember(id, &offer.secret).await)
     }
 
     /// Call this after reading a key, and before the compare-and-set that replaces its `old` secret. A revocation remembers first

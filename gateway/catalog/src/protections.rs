@@ -294,7 +294,7 @@ impl Catalog {
     }
 
     /// Shows what `look` objects to as the error of the current job, where `doctor` finds it. Never returns.
-    pub(super) async fn report_objection<'a>(
+    pub async fn report_objection<'a>(
         &self,
         look: &(dyn Fn() -> BoxFuture<'a, Result<Option<String>, CatalogError>> + Sync),
     ) {

@@ -157,7 +157,6 @@ impl FirstSecret {
             key_id: given.access_key.clone(),
             secret: secret.clone(),
             is_current: false,
-            enables: false,
         };
         let key = match catalog.known_key(&offer.key_id).await {
             Err(error) if error.is_secret_lost() => None,
@@ -224,13 +223,23 @@ impl FirstSecret {
     }
 }
 
+/// The job that names the key for as long as it lacks the refused secret.
 async fn report_refused(catalog: Catalog, refused: OfferedSecret) {
-    let remedy = format!(
-        "If the store is right, correct or unset {SOURCE}, and restart. If the variable is right, run `ringfort key rotate {id} \
-         --secret-key-file FILE`. If the key is gone, run `ringfort key create --role admin --access-key {id} --secret-key-file FILE`",
-        id = refused.key_id
+    let id = &refused.key_id;
+    let why = format!(
+        "A start has not applied its secret for the key {id}, which may have been replaced, disabled or deleted. If the store is right, \
+         correct or unset {SOURCE}, and restart. If the variable is right, run `ringfort key rotate {id} --secret-key-file FILE`. If the \
+         key is gone, run `ringfort key create --role admin --access-key {id} --secret-key-file FILE`",
     );
-    catalog.report_refused_secrets(&[refused], &remedy).await;
+    let look = || async {
+        let key = match catalog.known_key(id).await {
+            Err(error) if error.is_secret_lost() => None,
+            found => found?,
+        };
+        let is_stale = key.is_none_or(|it| it.secret != refused.secret);
+        Ok(is_stale.then(|| why.clone()))
+    };
+    catalog.report_objection(&|| Box::pin(look())).await;
 }
 
 /// Replaces the key's secret. The key keeps its rights, because only an operator can set the server's environment.

@@ -1,6 +1,6 @@
 //! Applies the file of `--setup`: before S3 opens, or as soon as that is possible.
 //!
-//! It never removes anything, and brings back no revoked secret. At a follower, it leaves alone what comes from the leader.
+//! It never removes anything, and undoes no revocation. At a follower, it leaves alone what comes from the leader.
 //! Several processes may do it at once, because every change is safe to repeat.
 
 use crate::failure::Failure;
@@ -10,7 +10,7 @@ use crate::settings::gateway::GatewayFlags;
 use ringfort_access::people::People;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::setup::{Remark, SetupAction, SetupReport};
-use ringfort_catalog::OfferedSecret;
+use ringfort_catalog::CatalogError;
 use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report::{self, STALE_SECRET_JOB};
@@ -67,7 +67,7 @@ pub async fn apply(
     let (verdict, mut verdicts) = watch::channel(None);
     let file = Arc::clone(file);
     let (refused, refusals) = watch::channel(Vec::new());
-    report_refused(&file, gateway, refusals, stops);
+    report_refused(&file, &store, gateway, refusals, stops);
     let people = Arc::clone(&gateway.identities().people);
     let sites = gateway.sites().clone();
     let job = move || {
@@ -91,33 +91,61 @@ pub async fn apply(
     verdicts.borrow().clone().map_or(Ok(()), Err)
 }
 
-/// Starts the job that shows `doctor` the secrets which the latest pass has refused.
+/// Starts the job that shows `doctor` the fields which the latest pass has withheld, for as long as they differ from the store.
 fn report_refused(
-    file: &LoadedSetup,
+    file: &Arc<LoadedSetup>,
+    store: &Store,
     gateway: &Gateway,
-    refusals: watch::Receiver<Vec<OfferedSecret>>,
+    refusals: watch::Receiver<Vec<Remark>>,
     stops: &watch::Receiver<bool>,
 ) {
     let path = file.path().display().to_string();
-    let remedy = format!(
-        "If the store is right, correct the set-up file, and restart. If the file is right, run `ringfort apply {}`",
-        quoted(&path)
-    );
-    let catalog = gateway.catalog().clone();
     let jobs = gateway.coordinator().jobs().for_subject(path);
+    let (file, store) = (Arc::clone(file), store.clone());
     jobs.spawn(STALE_SECRET_JOB, stops, move || {
-        let (catalog, mut refusals, remedy) = (catalog.clone(), refusals.clone(), remedy.clone());
+        let (file, store, mut refusals) = (Arc::clone(&file), store.clone(), refusals.clone());
         async move {
             loop {
                 let refused = refusals.borrow_and_update().clone();
+                let look = || objection(&store, &file, &refused);
                 tokio::select! {
                     biased;
                     Ok(()) = refusals.changed() => {}
-                    () = catalog.report_refused_secrets(&refused, &remedy) => {}
+                    () = store.catalog.report_objection(&look) => {}
                 }
             }
         }
     });
+}
+
+#[boxed]
+async fn objection(
+    store: &Store,
+    file: &LoadedSetup,
+    refused: &[Remark],
+) -> Result<Option<String>, CatalogError> {
+    if refused.is_empty() {
+        return Ok(None);
+    }
+    let plan = store.plan(file.setup(), plan_options()).await;
+    let plan = plan.map_err(|it| CatalogError::Invalid(it.to_string()))?;
+    let fields = match &plan.changed_among(refused)[..] {
+        [] => return Ok(None),
+        [only] => only.message.clone(),
+        [first, more @ ..] => format!("{} and {} more", first.message, more.len()),
+    };
+    Ok(Some(format!(
+        "A start has not applied {fields}, because that may undo a revocation. If the store is right, correct the set-up file, and \
+         restart. If the file is right, run `ringfort apply {}`",
+        quoted(&file.path().display().to_string())
+    )))
+}
+
+fn plan_options() -> PlanOptions {
+    PlanOptions {
+        appoints_operators: true,
+        ..PlanOptions::default()
+    }
 }
 
 /// Why a pass has not brought the store into line with the file.
@@ -146,7 +174,7 @@ async fn until_applied(
     sites: Sites,
     file: Arc<LoadedSetup>,
     verdict: watch::Sender<Option<Failure>>,
-    refused: watch::Sender<Vec<OfferedSecret>>,
+    refused: watch::Sender<Vec<Remark>>,
 ) {
     let (mut pause, mut failed_passes, mut last) = (FIRST_PAUSE, 0, String::new());
     let mut failures = Vec::new();
@@ -191,13 +219,9 @@ async fn pass(
     sites: &Sites,
     file: &LoadedSetup,
     failures: &mut Vec<Remark>,
-    refused: &watch::Sender<Vec<OfferedSecret>>,
+    refused: &watch::Sender<Vec<Remark>>,
 ) -> Result<(), Setback> {
-    let options = PlanOptions {
-        appoints_operators: true,
-        ..PlanOptions::default()
-    };
-    let mut plan = store.plan(file.setup(), options).await?;
+    let mut plan = store.plan(file.setup(), plan_options()).await?;
     if let Some(pair) = sites.followed().await.map_err(SetupError::Catalog)? {
         plan.leave_to_leader(&pair);
     }

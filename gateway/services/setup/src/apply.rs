@@ -14,7 +14,7 @@ use crate::parallel::{CHANGES_AT_ONCE, in_parallel};
 use crate::plan::{Change, Plan, PlanOptions, plan};
 use ringfort_admin_api::setup::{Remark, SetupAction};
 use ringfort_catalog::audit::AuditEvent;
-use ringfort_catalog::{CatalogError, OfferedSecret, PrincipalResolver};
+use ringfort_catalog::{CatalogError, PrincipalResolver};
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
@@ -69,7 +69,7 @@ impl Store {
         Ok(plan)
     }
 
-    /// Takes out of a start's plan whatever would bring back a revoked secret, and returns that. `source` names the file.
+    /// Takes out of a start's plan whatever would undo a revocation, and returns those fields. `source` names the file.
     ///
     /// # Errors
     /// If the store's record of secrets could not be used.
@@ -78,12 +78,10 @@ impl Store {
         &self,
         plan: &mut Plan,
         source: &str,
-    ) -> Result<Vec<OfferedSecret>, SetupError> {
-        let refused = self
-            .catalog
-            .refused_secrets(source, &plan.secrets, false)
-            .await?;
-        Ok(plan.withhold_revoked(refused))
+    ) -> Result<Vec<Remark>, SetupError> {
+        let offers = plan.offers();
+        let refused = self.catalog.refused_secrets(source, &offers, false).await?;
+        Ok(plan.withhold_revoked(&refused))
     }
 
     #[boxed]
@@ -213,9 +211,11 @@ impl Run<'_> {
                     "not tried, because the cluster does not answer",
                 )),
             };
-            let refusals = outcome.unwrap_or_else(|error| vec![("", error)]);
+            let mut refusals = outcome.unwrap_or_else(|error| vec![("", error)]);
             if step != Step::ReserveRole {
                 self.audit(change, refusals.is_empty());
+                let remembered = self.remember(change, &refusals).await;
+                refusals.extend(remembered.err().map(|it| ("", it.into())));
             }
             for (field, error) in refusals {
                 self.outages
@@ -224,6 +224,24 @@ impl Run<'_> {
             }
         }
         failures
+    }
+
+    /// Has the store remember the values that a change has set, so that no start sets them again after a revocation. A key's secret
+    /// is remembered when it ends.
+    #[boxed]
+    async fn remember(
+        &self,
+        change: &Change,
+        refusals: &[(&str, SetupError)],
+    ) -> Result<(), CatalogError> {
+        let declarations = self.plan.declarations.get(&change.item);
+        for (field, declared) in declarations.into_iter().flatten() {
+            let has_failed = refusals.iter().any(|it| it.0.is_empty() || it.0 == field);
+            if change.touches(field) && field != "secret" && !has_failed {
+                self.store.catalog.remember_applied(&declared.offer).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the fields of a bucket that were refused.

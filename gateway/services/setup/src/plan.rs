@@ -22,7 +22,6 @@ use ringfort_admin_api::setup::{
     FieldChange, Remark, SetupAction, SetupChange, SetupReport, SetupRisk,
 };
 use ringfort_admin_api::site::SiteOptions;
-use ringfort_catalog::OfferedSecret;
 use ringfort_s3::ownership::ObjectOwnership;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,8 +52,7 @@ pub struct Plan {
     pub(crate) changes: Vec<Change>,
     /// The account of each bucket in the goal.
     pub(crate) bucket_owners: BTreeMap<String, String>,
-    /// The secrets that the set-up gives to access keys.
-    pub(crate) secrets: Vec<OfferedSecret>,
+    pub(crate) declarations: revoked::Declarations,
 }
 
 /// What happens to one item.
@@ -86,22 +84,26 @@ impl Change {
     /// Takes the new secret out of a key's change. Returns whether the rest should be made: the old secret may have leaked, so it
     /// must gain nothing.
     fn keep_old_secret(&mut self) -> bool {
-        let Some(old) = self.before.get("secret") else {
-            return false;
-        };
-        self.goal.insert("secret".to_owned(), old.clone());
-        self.fields.retain(|it| it.name != "secret");
-        !self.fields.is_empty() && self.risks.is_empty() && !self.appoints_operator()
+        self.keep_old("secret");
+        self.before.contains_key("secret")
+            && !self.fields.is_empty()
+            && self.risks.is_empty()
+            && !self.appoints_operator()
     }
 
     /// Takes the new lifecycle rules out of a bucket's change. Returns whether anything is left to do.
     fn keep_old_rules(&mut self) -> bool {
-        self.goal.remove(LIFECYCLE);
-        let stored = self.before.get(LIFECYCLE).cloned();
-        self.goal
-            .extend(stored.map(|it| (LIFECYCLE.to_owned(), it)));
-        self.fields.retain(|it| it.name != LIFECYCLE);
+        self.keep_old(LIFECYCLE);
         self.action == SetupAction::Create || !self.fields.is_empty()
+    }
+
+    /// Leaves a field as the store has it. The goal needs that value too, because identities and keys are written whole.
+    fn keep_old(&mut self, field: &str) {
+        self.fields.retain(|it| it.name != field);
+        match self.before.get(field) {
+            Some(stored) => self.goal.insert(field.to_owned(), stored.clone()),
+            None => self.goal.remove(field),
+        };
     }
 }
 
@@ -139,10 +141,11 @@ pub fn plan(snapshot: &Snapshot, wanted: &Setup, options: &PlanOptions) -> Plan 
     draft.check_accounts();
     draft.note_empty_accounts(wanted);
     let buckets = draft.goal.keys().filter(|it| it.kind == Kind::Bucket);
+    let changes = draft.changes();
     Plan {
-        changes: draft.changes(),
+        declarations: draft.declarations(&changes),
+        changes,
         undeclared: draft.undeclared(),
-        secrets: draft.offered_secrets(),
         bucket_owners: buckets
             .map(|it| (it.name.clone(), it.account.clone()))
             .collect(),
@@ -397,19 +400,13 @@ impl Plan {
             }
             // A policy can be bound to a user or a role only once that exists.
             let rebinds = change.rebinds.iter().any(|it| failed.contains(it));
-            change.fields.retain(|FieldChange { name, .. }| {
-                let mut path = path.clone();
-                path.push(name.clone());
+            for FieldChange { name, .. } in change.fields.clone() {
                 let is_policy = matches!(name.as_str(), "policy" | "trust");
-                let is_left = failed.contains(&path) || rebinds && is_policy;
-                if !is_left {
-                    // A role is written whole.
-                    change.goal.remove(name);
-                    let stored = change.before.get(name).cloned();
-                    change.goal.extend(stored.map(|it| (name.clone(), it)));
+                let path = [&path[..], std::slice::from_ref(&name)].concat();
+                if !(failed.contains(&path) || rebinds && is_policy) {
+                    change.keep_old(&name);
                 }
-                is_left
-            });
+            }
             change.action == SetupAction::Update && !change.fields.is_empty()
         });
     }

@@ -1,6 +1,6 @@
 //! Gateways restart with missing, old and new settings while things go wrong, so they mostly disagree. An operator revokes keys.
 //!
-//! No start may bring a secret back, begin to store plaintext, or forget the region. Afterwards, new settings must take effect.
+//! No start may bring a secret or a right back, begin to store plaintext, or forget the region. Afterwards, new settings must take effect.
 
 use super::exemption::Exemption;
 use super::health::Checker;
@@ -10,7 +10,7 @@ use super::run::Report;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
 use futures_util::future::join_all;
-use http::Method;
+use http::{Method, StatusCode};
 use ringfort_admin_api::finding::FindingCode;
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
@@ -50,6 +50,8 @@ struct Start {
     secrets: Option<[String; 2]>,
     /// Whether the file says `active: true`.
     enables: bool,
+    /// Whether the file also declares a public bucket.
+    opens_bucket: bool,
 }
 
 /// What the gateways have said about one secret.
@@ -156,7 +158,7 @@ impl Restarts {
         let mut machine = run.cluster.gateways.0[number].lock();
         machine.config.protections = protections;
         machine.setup = (start.secrets.as_ref())
-            .map(|it| setup_file(it, start.enables))
+            .map(|it| setup_file(it, start))
             .transpose()?;
         if machine.running.is_some() {
             machine.crash();
@@ -193,6 +195,7 @@ impl Restarts {
                 names_region: random.chance(300),
                 secrets,
                 enables: random.chance(700),
+                opens_bucket: false,
             };
             self.restart(run, random.index(run.clients.gateways()), &start)?;
         }
@@ -363,6 +366,8 @@ impl Restarts {
             self.await_secrets(run, start).await?;
         }
 
+        self.check_bucket_stays_closed(run, &new).await?;
+
         let has = |report: &Diagnosis, code| report.findings.iter().any(|it| it.code == code);
         self.restart(run, last, &old)?;
         let names_it = |it: &Diagnosis| has(it, FindingCode::StaleSecret);
@@ -378,6 +383,39 @@ impl Restarts {
             .await_report("clear", SETTLES_WITHIN, is_clear)
             .await
             .map(drop)
+    }
+
+    /// The file opens a bucket, a client closes it, and the gateway starts again with the same file.
+    async fn check_bucket_stays_closed(&self, run: Run<'_>, start: &Start) -> Result<(), String> {
+        let last = run.clients.gateways() - 1;
+        let client = Client::new(run.clients, Duration::from_secs(10));
+        let mut client = client.expecting(&["NoSuchBucketPolicy"]);
+        let start = Start {
+            opens_bucket: true,
+            ..start.clone()
+        };
+        let rounds = [
+            (StatusCode::OK, "opened"),
+            (StatusCode::NOT_FOUND, "left closed"),
+        ];
+        for (expected, what) in rounds {
+            self.restart(run, last, &start)?;
+            sleep(Duration::from_secs(10)).await;
+            let mut ask = async |method| {
+                let request = Request {
+                    query: &[("policy", "")],
+                    ..Request::new(method, "/declared")
+                };
+                let answer = client.ask(last, request).await.answer;
+                answer.map(|it| it.status()).ok()
+            };
+            let found = ask(Method::GET).await;
+            if found != Some(expected) || ask(Method::DELETE).await != Some(StatusCode::NO_CONTENT)
+            {
+                return Err(format!("a start has not {what} the bucket: {found:?}"));
+            }
+        }
+        Ok(())
     }
 
     /// Waits until all gateways accept the secrets of this start.
@@ -400,15 +438,18 @@ impl Restarts {
 
 fn setup_file(
     [standalone, of_user]: &[String; 2],
-    enables: bool,
+    start: &Start,
 ) -> Result<Arc<LoadedSetup>, String> {
-    let active = if enables { ", active: true" } else { "" };
+    let active = if start.enables { ", active: true" } else { "" };
     let mut yaml = format!(
         "keys:\n  {}: {{role: read-only, secret: \"{standalone}\"{active}}}\n",
         KEYS[0]
     );
     let key = format!("{}: {{secret: \"{of_user}\"{active}}}", KEYS[1]);
     writeln!(yaml, "users:\n  declared:\n    keys:\n      {key}").map_err(|it| it.to_string())?;
+    if start.opens_bucket {
+        yaml += "buckets: {declared: {policy: download}}\n";
+    }
     let file = LoadedSetup::parse("setup.yaml".as_ref(), &yaml, None, &|_| None);
     file.map(Arc::new).map_err(|it| it.message)
 }

@@ -1,7 +1,7 @@
-//! A start applies a file, but brings back no secret that was replaced, disabled or deleted.
+//! A start applies a file, but undoes no revocation.
 
 use super::*;
-use ringfort_catalog::Catalog;
+use ringfort_catalog::{Catalog, ROOT_ACCOUNT, iam_arn};
 use ringfort_ring::level::Level;
 
 const AUTHOR: Author<'static> = Author {
@@ -146,4 +146,75 @@ async fn a_store_that_cannot_tell_changes_nothing_until_the_file_does() {
         }
         assert_eq!(start(&catalog, &file("two", "")).await, ("two".into(), 0));
     }
+}
+
+const GRANTS: &str = "
+groups: {staff: {policies: [AmazonS3FullAccess]}}
+users: {shop: {groups: [staff], policies: [AmazonS3ReadOnlyAccess]}}
+keys: {app: {secret: secret-one, role: admin}}
+roles:
+  deploy:
+    trust: {Statement: {Effect: Allow, Action: 'sts:AssumeRole', Principal: {AWS: 'arn:aws:iam::root:root'}}}
+buckets:
+  assets:
+    policy: download
+    lifecycle: [{Status: Enabled, Filter: {Prefix: tmp/}, Expiration: {Days: 7}}]
+    tags: {team: web}
+";
+
+/// Takes away all that [`GRANTS`] gives, and the bucket's harmless tag.
+const REVOCATIONS: &str = "
+groups: {staff: {policies: [AmazonS3FullAccess]}}
+users: {shop: {}}
+keys: {app: {role: read-only}, other: {secret: secret-other, role: admin}}
+buckets: {assets: {}}
+";
+
+/// Returns the changes that a start makes, and the fields that it withholds.
+async fn changes_of_start(catalog: &Catalog, text: &str) -> (Vec<String>, usize) {
+    let store = starting(catalog);
+    let (plan, refused) = plan_start(&store, text).await;
+    assert_eq!(store.apply(&plan, &AUTHOR).await, []);
+    (in_words(&plan.report()), refused)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_gives_back_no_right_and_no_expiry() {
+    let grants = GRANTS.replace("arn:aws:iam::root:root", &iam_arn(ROOT_ACCOUNT, "root"));
+    for is_by_command in [false, true] {
+        let catalog = OneNode::default().catalog();
+        let store = store_of(catalog.clone());
+        match is_by_command {
+            true => drop(apply(&store, &grants, PlanOptions::default()).await),
+            false => assert_eq!(changes_of_start(&catalog, &grants).await.1, 0),
+        }
+        apply(&store, REVOCATIONS, pruning()).await;
+
+        let harmless = vec!["update bucket assets: tags".to_owned()];
+        assert_eq!(changes_of_start(&catalog, &grants).await, (harmless, 6));
+        // Another field's new value does not bring them along.
+        let tagged = grants.replace("team: web", "team: shop");
+        assert_eq!(changes_of_start(&catalog, &tagged).await.1, 6);
+
+        let reopened = tagged.replace("policy: download", "policy: public");
+        let opens = vec!["update bucket assets: policy".to_owned()];
+        assert_eq!(changes_of_start(&catalog, &reopened).await, (opens, 5));
+        apply(&store, &grants, PlanOptions::default()).await;
+        assert_eq!(changes_of_start(&catalog, &grants).await, (vec![], 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_bucket_returns_closed() {
+    let (catalog, text) = (
+        OneNode::default().catalog(),
+        "buckets: {assets: {policy: download}}",
+    );
+    changes_of_start(&catalog, text).await;
+    let bucket = catalog.require_bucket("assets").await.unwrap();
+    catalog.delete_bucket(&bucket).await.unwrap();
+
+    assert_eq!(changes_of_start(&catalog, text).await.1, 1);
+    let missing = apply(&store_of(catalog), text, PlanOptions::default()).await;
+    assert_eq!(missing, ["update bucket assets: policy"]);
 }
