@@ -134,6 +134,18 @@ def test_a_server_waits_for_its_disk_and_an_override_counts_once(host, data):
     assert_refused(store.process.argv, FROM_RECORD)
 
 
+def test_a_state_folder_on_the_missing_disk_hides_nothing(host, monkeypatch):
+    disk = host.mount("disk")
+    spare = host.folder / "spare"
+    spare.mkdir()
+    monkeypatch.setenv("XDG_STATE_HOME", str(disk / "state"))
+    store = fill(host.store("disk/data", first=f"mount --bind {spare} /var/tmp"))
+    host.unmount("disk")
+    assert_refused(store.process.argv, FROM_RECORD)
+    host.mount("disk")
+    assert buckets(store) == ["kept"]
+
+
 def test_another_disk_of_the_same_type_is_noticed(host):
     host.mount_new("disk", "first")
     store = fill(host.store("disk/data"))

@@ -16,7 +16,7 @@ use crate::node::NodeArgs;
 use crate::server::around;
 use crate::settings::absolute;
 use crate::start_advice::missing_store;
-use record::FolderRecord;
+use record::{FolderRecord, spare_state_folder};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::is_majority;
 use ringfort_storage_node::folders::says_new;
@@ -51,8 +51,12 @@ impl MissingFolders {
             folders.extend(folders.first().map(|it| it.join("disk1")));
         }
 
-        let state = state_folder(&folders);
-        let found = probe::each(&folders, move |it| look_at(it, state.as_deref()));
+        let states = Vec::from_iter(
+            state_folder(&folders)
+                .into_iter()
+                .chain(spare_state_folder(false)),
+        );
+        let found = probe::each(&folders, move |it| look_at(it, &states));
         let (mut away, mut refused) = (Vec::new(), Vec::new());
         for (at, (folder, facts)) in folders.into_iter().zip(found).enumerate() {
             // A folder that hangs is mounted.
@@ -106,7 +110,7 @@ impl MissingFolders {
 /// Refuses an empty folder below a mount point of `/etc/fstab` that is not mounted. For folders that get no record. Blocks.
 pub(crate) fn check_mounted(folder: &Path) -> Result<(), Failure> {
     let facts = probe::one(folder, |it| {
-        (!it.exists() || folder::holds_no_data(&resolve(it))).then(|| look_at(it, None))
+        (!it.exists() || folder::holds_no_data(&resolve(it))).then(|| look_at(it, &[]))
     });
     let absence = facts.flatten().as_ref().and_then(judge);
     refuse(&Vec::from_iter(absence.map(|it| (folder.to_owned(), it))))
@@ -116,14 +120,22 @@ pub(crate) fn check_mounted(folder: &Path) -> Result<(), Failure> {
 pub fn record(folders: &[PathBuf]) {
     let state = state_folder(folders);
     let written = probe::each(folders, move |folder| {
-        let facts = look_at(folder, None);
+        let facts = look_at(folder, &[]);
         // The record of a disk that is away must stay.
         let Content::Store(owner) = facts.content else {
             return Ok(());
         };
         let file_system = facts.file_system.ok_or("the system lists no mounts")?;
-        let state = state.as_deref().ok_or("there is no state folder")?;
-        FolderRecord::write(state, &around(folder), file_system, owner).map_err(|it| it.to_string())
+        // A record on the store's own disk would be missing just when it is needed.
+        let point = &file_system.mount_point;
+        let is_safe = |it: &PathBuf| point.parent().is_none() || !resolve(it).starts_with(point);
+        let state = state
+            .clone()
+            .filter(is_safe)
+            .or_else(|| spare_state_folder(true));
+        let state = state.ok_or("there is no state folder")?;
+        FolderRecord::write(&state, &around(folder), file_system, owner)
+            .map_err(|it| it.to_string())
     });
     if let Some(why) = written.into_iter().flatten().find_map(Result::err) {
         tracing::info!(
@@ -134,8 +146,8 @@ pub fn record(folders: &[PathBuf]) {
     }
 }
 
-/// Gathers the facts about a folder, with its records in `state`. Blocks.
-fn look_at(folder: &Path, state: Option<&Path>) -> FolderFacts {
+/// Gathers the facts about a folder, with its records in the folders `states`. Blocks.
+fn look_at(folder: &Path, states: &[PathBuf]) -> FolderFacts {
     // This comes before the list of mounts, because it triggers an automatic mount.
     let content = content_of(folder);
     let folder = around(folder);
@@ -145,7 +157,7 @@ fn look_at(folder: &Path, state: Option<&Path>) -> FolderFacts {
         content,
         file_system: mounts.file_system(&resolved),
         unmounted: mounts.unmounted_above(&resolved),
-        records: state.map_or_else(Vec::new, |it| FolderRecord::read(it, &folder)),
+        records: Vec::from_iter(states.iter().flat_map(|it| FolderRecord::read(it, &folder))),
         folder,
         resolved,
     }

@@ -11,11 +11,15 @@ use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use twox_hash::XxHash64;
 
 /// The state folder of the systemd units and of the images.
 const SYSTEM_STATE: &str = "/var/lib/ringfort-state";
+/// Where a user's records go if the state folder would vanish with the store's disk. The user's id follows.
+const SPARE_STATE: &str = "/var/tmp/ringfort-state-";
 /// With more records than this, a new one prunes the others.
 const PRUNE_ABOVE: usize = 256;
 /// How many records of missing file systems survive that.
@@ -82,6 +86,23 @@ pub(crate) fn state_folder(folders: &[PathBuf]) -> Option<PathBuf> {
     let is_inside =
         |it: &PathBuf| std::path::absolute(around(it)).is_ok_and(|it| state.starts_with(it));
     (state.is_absolute() && !folders.iter().any(is_inside)).then_some(state)
+}
+
+/// The second place for records. `None` if another user has taken its name, and could forge them. Blocks.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "it opens a folder only to lock it"
+)]
+pub(super) fn spare_state_folder(creates: bool) -> Option<PathBuf> {
+    let uid = rustix::process::geteuid().as_raw();
+    let spare = PathBuf::from(format!("{SPARE_STATE}{uid}"));
+    if creates {
+        file::create_folder(&spare).ok()?;
+        // systemd's cleaner of old files spares a folder that is locked. The lock lasts as long as the process.
+        std::mem::forget(File::open(&spare).map(|it| (it.try_lock_shared(), it)));
+    }
+    let found = spare.symlink_metadata().ok()?;
+    (found.is_dir() && found.uid() == uid).then_some(spare)
 }
 
 /// A folder has a record under the path that names it, and one under the path that its links lead to: either may be missing later.
