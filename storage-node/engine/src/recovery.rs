@@ -223,7 +223,7 @@ impl Recovery {
     fn run(&mut self) -> Result<Writer, Stop> {
         let segments = self.segments_to_replay();
         let mut survey = self.survey(&segments)?;
-        if self.mend_headers(&survey)? {
+        if self.mend_flipped_bits(&survey)? {
             survey = self.survey(&segments)?;
         }
         let cut = self.judge(&segments, &mut survey)?;

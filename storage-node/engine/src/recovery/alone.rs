@@ -8,7 +8,7 @@ use crate::disk::Disk;
 use crate::disk::sectors::read_unless_damaged;
 use crate::queue::{QueuedRecord, RecordSource};
 use crate::segment::file::SegmentFile;
-use crate::segment::location::Position;
+use crate::segment::location::{Location, Position};
 use crate::segment::record_format::{
     COMMIT_ALIGN, Entry, FRAME_LEN, HEAD_LEN, RecordHeader, flipped_byte, frame_sum, head_crc,
     named_crc,
@@ -23,20 +23,28 @@ use std::io::{self, IoSlice};
 const FRONT_BYTES_MAX: u64 = 2 * FRAME_LEN as u64;
 
 impl Recovery {
-    /// Corrects each header in which a single bit has flipped, in place. Returns whether there was one.
-    pub(super) fn mend_headers(&self, survey: &LogSummary) -> Result<bool, EngineError> {
+    /// Corrects each single flipped bit that would make a hole or pass for a torn write, in place. Returns whether there was one.
+    pub(super) fn mend_flipped_bits(&self, survey: &LogSummary) -> Result<bool, EngineError> {
+        let headers = survey
+            .bad
+            .iter()
+            .map(|&(segment, offset, _)| (Position { segment, offset }, None));
+        let payloads = survey
+            .bad_payloads
+            .iter()
+            .map(|it| (it.location.position, Some(it.location)));
         let mut has_mended = false;
-        for &(number, from, _) in &survey.bad {
+        for (at, record) in headers.chain(payloads.filter(|it| it.0 >= survey.known)) {
             // An operator has accepted a listed hole, so its records must not come back.
             if self.store.options.layout.is_alone
-                && let Some(segment) = self.store.segment(number)
-                && !self
-                    .listed_holes
-                    .iter()
-                    .any(|it| it.holds(segment.at(from)))
+                && let Some(segment) = self.store.segment(at.segment)
+                && !self.listed_holes.iter().any(|it| it.holds(at))
             {
                 let disk = &*self.store.disk;
-                let flipped = find_flipped(disk, &segment, from);
+                let flipped = match record {
+                    None => find_flipped(disk, &segment, at.offset),
+                    Some(record) => find_flipped_in_payload(disk, &segment, &record),
+                };
                 let Some((offset, byte)) = flipped.map_err(io_failure("read a segment"))? else {
                     continue;
                 };
@@ -45,10 +53,10 @@ impl Recovery {
                     it.file.sync()
                 });
                 if let Err(error) = written {
-                    tracing::warn!(%error, "cannot correct a flipped bit in a record's header");
+                    tracing::warn!(%error, "cannot correct a flipped bit in a record");
                     continue;
                 }
-                tracing::warn!(disk = %self.store.disk_id, segment = number, offset, "corrected a flipped bit in a record's header");
+                tracing::warn!(disk = %self.store.disk_id, segment = at.segment, offset, "corrected a flipped bit in a record");
                 has_mended = true;
             }
         }
@@ -146,6 +154,51 @@ fn find_flipped(
         }
     }
     Ok(None)
+}
+
+/// The same for a record whose header is intact, and whose payload is not.
+///
+/// The checksum of a torn frame can point at a bit by chance. But a torn write leaves a sector of zeros, so a frame with one is left
+/// as it is.
+fn find_flipped_in_payload(
+    disk: &dyn Disk,
+    segment: &SegmentFile,
+    record: &Location,
+) -> io::Result<Option<(u64, u8)>> {
+    let payload_at = record.position.offset + HEAD_LEN as u64 + u64::from(record.meta_len);
+    let payload_len = record.payload_len as usize;
+    let sums_len = 4 * payload_len.div_ceil(FRAME_LEN);
+    let mut bytes = vec![0; sums_len + payload_len];
+    if !read_unless_damaged(
+        disk,
+        &*segment.file,
+        payload_at - sums_len as u64,
+        &mut bytes,
+    )? {
+        return Ok(None);
+    }
+    let (sums, payload) = bytes.split_at_mut(sums_len);
+    let sums = sums.as_chunks().0.iter().map(|it| u32::from_le_bytes(*it));
+    let starts = (payload_at..).step_by(FRAME_LEN);
+    let mut frames = payload.chunks_mut(FRAME_LEN).zip(sums).zip(starts);
+    let Some(((frame, sum), start)) = frames.find(|((frame, sum), _)| frame_sum(frame) != *sum)
+    else {
+        return Ok(None);
+    };
+    let in_first = to_usize(start.next_multiple_of(COMMIT_ALIGN) - start).min(frame.len());
+    let (first, rest) = frame.split_at(in_first);
+    let is_blank = |it: &[u8]| !it.is_empty() && it.iter().all(|byte| *byte == 0);
+    let may_be_torn = is_blank(first) || rest.chunks(to_usize(COMMIT_ALIGN)).any(is_blank);
+    let Some(at) = flipped_byte(frame, sum).filter(|_| !may_be_torn) else {
+        return Ok(None);
+    };
+    let damaged = frame[at];
+    let mut candidates = (0..8).map(|bit| damaged ^ (1 << bit));
+    let right = candidates.find(|byte| {
+        frame[at] = *byte;
+        frame_sum(frame) == sum
+    });
+    Ok(right.map(|byte| (start + at as u64, byte)))
 }
 
 /// Splits the start of a record into its head, its metadata and what follows.

@@ -1,4 +1,4 @@
-//! What a disk without another replica mends by itself: the catalog's rows, and flipped bits in headers.
+//! What a disk without another replica mends by itself: the catalog's rows, flipped bits, and sectors that a power cut destroys.
 
 use crate::holes::in_layout;
 use crate::support::*;
@@ -39,16 +39,24 @@ fn place(disk: &SimulatedDisk, time: u64) -> Location {
     found.unwrap()
 }
 
-/// Flips two bits in the byte at `offset` of a record, which no checksum can correct.
-fn damage(disk: &SimulatedDisk, at: Location, offset: u64) {
+/// A part of a record.
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    Header,
+    Payload,
+}
+
+/// Flips two bits in one byte of a record, which no checksum can correct.
+fn damage(disk: &SimulatedDisk, at: Location, part: Part) {
     let name = LogReader::file_name(at.position.segment);
+    let offset = match part {
+        Part::Header => 9,
+        Part::Payload => 64 + u64::from(at.meta_len) + 150,
+    };
     for bit in 0..2 {
         assert!(disk.flip_bit(&name, at.position.offset + offset, bit));
     }
 }
-
-const IN_HEADER: u64 = 9;
-const IN_PAYLOAD: u64 = 300;
 
 fn assert_holds(engine: &Engine, key: &RowKey, time: u64) {
     let row = read_row(engine, key).unwrap();
@@ -61,7 +69,7 @@ fn a_damaged_record_comes_back_however_fresh_it_is() {
     let key = record("key/a");
     // The last write is only in the log, is known to be synced, or is in the index too.
     for stage in 0..3 {
-        for offset in [IN_HEADER, IN_PAYLOAD] {
+        for part in [Part::Header, Part::Payload] {
             let disk = SimulatedDisk::new(1);
             let engine = create(&disk, alone());
             for time in [10, 20] {
@@ -75,7 +83,7 @@ fn a_damaged_record_comes_back_however_fresh_it_is() {
             }
             let disk = disk.copy_of_synced();
             let at = place(&disk, 20);
-            damage(&disk, at, offset);
+            damage(&disk, at, part);
             let log = LogReader::open(shared(&disk)).unwrap().unwrap();
             assert!(log.read(&at).unwrap().1.ends_with(&pattern(21, BODY_LEN)));
             drop(log);
@@ -100,7 +108,7 @@ fn an_existing_disk_gains_the_copy_which_stays_small_and_goes_with_more_replicas
 
     engine.set_alone(true);
     now(engine.keep_catalog_copy()).unwrap();
-    damage(&disk, place(&disk, 10), IN_PAYLOAD);
+    damage(&disk, place(&disk, 10), Part::Payload);
     for time in 100..1_100 {
         write(&engine, row(&busy, time, BODY_LEN)).unwrap();
         now(engine.keep_catalog_copy()).unwrap();
@@ -120,7 +128,7 @@ fn an_existing_disk_gains_the_copy_which_stays_small_and_goes_with_more_replicas
 fn a_stale_copy_revives_nothing() {
     let (key, other) = (record("key/revoked"), object("other"));
     for stage in 0..3 {
-        for offset in [IN_HEADER, IN_PAYLOAD] {
+        for part in [Part::Header, Part::Payload] {
             let disk = SimulatedDisk::new(1);
             let engine = create(&disk, alone());
             write(&engine, row(&key, 10, BODY_LEN)).unwrap();
@@ -141,11 +149,11 @@ fn a_stale_copy_revives_nothing() {
             engine.quiet();
             drop(engine);
 
-            damage(&disk, place(&disk, if stage > 1 { 30 } else { 10 }), offset);
+            damage(&disk, place(&disk, if stage > 1 { 30 } else { 10 }), part);
             disk.remove("index.redb").unwrap();
             let (engine, _) = open(&disk, alone());
             let found = read_row(&engine, &key).map(|it| it.ballot);
-            assert_eq!(found, (stage == 0).then(|| ballot(20)), "{stage}, {offset}");
+            assert_eq!(found, (stage == 0).then(|| ballot(20)), "{stage}, {part:?}");
         }
     }
 }
@@ -160,7 +168,7 @@ fn a_stale_copy_never_stands_in_for_a_newer_record() {
         *state = pattern(10, 40);
     }
     write(&engine, newer).unwrap();
-    damage(&disk, place(&disk, 20), IN_PAYLOAD);
+    damage(&disk, place(&disk, 20), Part::Payload);
     engine.set_alone(true);
     for _ in 0..2 {
         now(engine.body(&read_row(&engine, &key).unwrap())).unwrap_err();
@@ -182,12 +190,12 @@ fn a_copy_that_has_missed_a_record_revives_nothing() {
 
     let crashed = disk.copy_of_synced();
     for at in [10, 20].map(|time| place(&crashed, time)) {
-        damage(&crashed, at, IN_HEADER);
+        damage(&crashed, at, Part::Header);
     }
     assert!(read_row(&open(&crashed, alone()).0, &key).is_none());
 
     now(engine.keep_catalog_copy()).unwrap();
-    damage(&disk, place(&disk, 20), IN_PAYLOAD);
+    damage(&disk, place(&disk, 20), Part::Payload);
     assert_holds(&engine, &key, 20);
 }
 
@@ -200,7 +208,7 @@ fn a_start_without_room_does_not_cut_off_a_record_of_the_catalog() {
         write(&engine, row(&key, time, BODY_LEN)).unwrap();
     }
     let disk = disk.copy_of_synced();
-    damage(&disk, place(&disk, 20), IN_HEADER);
+    damage(&disk, place(&disk, 20), Part::Header);
 
     disk.set_capacity(Some(0));
     let refused = Engine::open(shared(&disk), alone()).map(drop).unwrap_err();
@@ -218,7 +226,9 @@ fn any_flipped_bit_in_a_header_is_corrected_and_two_are_a_hole() {
     let at = place(&disk, 10);
     let name = LogReader::file_name(at.position.segment);
 
-    for offset in 0..64 + u64::from(at.meta_len) {
+    // Most of the header is padding, of which a sample will do.
+    let len = 64 + u64::from(at.meta_len);
+    for offset in (0..len).filter(|it| *it < 200 || it % 97 == 0 || it + 16 > len) {
         let disk = disk.copy_of_synced();
         let bit = u8::try_from(offset % 8).unwrap();
         assert!(disk.flip_bit(&name, at.position.offset + offset, bit));
@@ -227,6 +237,48 @@ fn any_flipped_bit_in_a_header_is_corrected_and_two_are_a_hole() {
         assert_holds(&engine, &key, 10);
     }
     let disk = disk.copy_of_synced();
-    damage(&disk, at, IN_HEADER);
+    damage(&disk, at, Part::Header);
     assert_eq!(open(&disk, alone()).1.holes.len(), 1);
+}
+
+#[test]
+fn a_flipped_bit_in_the_last_commit_does_not_pass_for_a_torn_write() {
+    let (disk, key) = (SimulatedDisk::new(1), object("a"));
+    let engine = create(&disk, alone());
+    for time in [10, 20] {
+        write(&engine, row(&key, time, BODY_LEN)).unwrap();
+    }
+    let at = place(&disk, 20);
+    let name = LogReader::file_name(at.position.segment);
+    let payload_at = at.position.offset + 64 + u64::from(at.meta_len);
+
+    for offset in 0..u64::from(at.payload_len) {
+        let disk = disk.copy_of_synced();
+        let bit = u8::try_from(offset % 8).unwrap();
+        assert!(disk.flip_bit(&name, payload_at + offset, bit));
+        assert_holds(&open(&disk, alone()).0, &key, 20);
+    }
+}
+
+/// A write that a power cut interrupts may destroy all 4 KiB of each sector that it touches.
+#[test]
+fn a_destroyed_sector_takes_no_earlier_commit_with_it() {
+    for count in 1..12 {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, alone());
+        let keys = Vec::from_iter((0..=count).map(|it| (object(&format!("key-{it}")), 10 + it)));
+        for (key, time) in &keys {
+            write(&engine, row(key, *time, BODY_LEN)).unwrap();
+        }
+        let disk = disk.copy_of_synced();
+        let at = place(&disk, 10 + count).position;
+        let sector = at.offset / 4096 * 4096;
+        disk.spoil(&LogReader::file_name(at.segment), sector..sector + 4096);
+
+        let (engine, report) = open(&disk, alone());
+        assert_eq!(report.holes, []);
+        for (key, time) in &keys[..keys.len() - 1] {
+            assert_holds(&engine, key, *time);
+        }
+    }
 }
