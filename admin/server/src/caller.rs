@@ -136,12 +136,7 @@ impl Caller {
         } else if key.owner == OPERATORS_ACCOUNT {
             let context = client.facts(state, &key).context_in(&key.owner);
             rights.extend(Right::ALL.iter().copied().filter(|right| {
-                let request = Request {
-                    caller: None,
-                    action: right.action(),
-                    resource: "*",
-                    context: &context,
-                };
+                let request = Request::new(right.action(), "*", &context);
                 matches!(identity::ask(&key, &request), IdentityDecision::Allowed(_))
             }));
         }

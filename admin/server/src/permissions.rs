@@ -162,12 +162,8 @@ pub(crate) async fn places(
 }
 
 fn may_create(key: &AccessKey, context: &Context, name: &str) -> bool {
-    let request = Request {
-        caller: None,
-        action: "s3:CreateBucket",
-        resource: &format!("{S3_ARN}{name}"),
-        context,
-    };
+    let resource = format!("{S3_ARN}{name}");
+    let request = Request::new("s3:CreateBucket", &resource, context);
     match identity::ask(key, &request) {
         IdentityDecision::Allowed(_) => true,
         IdentityDecision::ByRole => identity::may_create(key, name),

@@ -88,12 +88,8 @@ fn rule_of(
     let (resource, is_plain) = (&resources.to_string(), resources.is_plain());
     let varies = |key: &str| !is_plain || !FIXED_KEYS.iter().any(|it| key.starts_with(it));
     let applies = |permission: &Permission| {
-        let asked = Request {
-            caller: None,
-            action: &format!("s3:{}", permission.name()),
-            resource,
-            context,
-        };
+        let action = format!("s3:{}", permission.name());
+        let asked = Request::new(&action, resource, context);
         permission.audience() == Audience::Anyone
             && (matches!(statement.test(&asked), Ok(_) | Err(Mismatch::Resource))
                 || !statement.depends_on(&asked, &varies).is_empty())

@@ -62,6 +62,18 @@ pub struct Request<'a> {
     pub context: &'a Context,
 }
 
+impl<'a> Request<'a> {
+    /// A request that names no caller. That is enough for an identity's policies, which have no principals.
+    pub const fn new(action: &'a str, resource: &'a str, context: &'a Context) -> Self {
+        Self {
+            caller: None,
+            action,
+            resource,
+            context,
+        }
+    }
+}
+
 /// A policy's decision on a request. Statements are counted from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {

@@ -95,12 +95,7 @@ fn require_action(
     if is_attachment && let Some(policy) = call.form.get("PolicyArn") {
         context.add("iam:PolicyARN", policy);
     }
-    let request = Request {
-        caller: None,
-        action,
-        resource,
-        context: &context,
-    };
+    let request = Request::new(action, resource, &context);
     let is_own = resource == key.arn() && serves_itself(key, &request);
     if is_own
         && action == "iam:DeleteAccessKey"

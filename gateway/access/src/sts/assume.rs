@@ -368,16 +368,12 @@ fn may_assume(trust: Verdict, own: IdentityDecision, is_admin: bool, is_of_accou
 async fn assume_no_role(call: &QueryRequest, key: &AccessKey) -> Result<Reply, QueryError> {
     refuse_unsupported(&call.form)?;
     let policies = SessionPolicies::read(&call.form)?;
-    let request = Request {
-        caller: None,
-        action: "sts:AssumeRole",
-        resource: &key.arn(),
-        context: &call.context(Some(key), &key.owner, &[]),
-    };
+    let arn = key.arn();
+    let context = call.context(Some(key), &key.owner, &[]);
+    let request = Request::new("sts:AssumeRole", &arn, &context);
     if key.session.is_some() || matches!(ask(key, &request), IdentityDecision::Denied(_)) {
         return Err(QueryError::denied(format!(
-            "User: {} is not authorized to perform: sts:AssumeRole without a RoleArn",
-            key.arn()
+            "User: {arn} is not authorized to perform: sts:AssumeRole without a RoleArn"
         )));
     }
     let catalog = call.service.catalog();

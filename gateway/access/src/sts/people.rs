@@ -79,12 +79,8 @@ async fn check_denials(call: &QueryRequest, user: &Identity) -> Result<(), Query
     if let Some(asked_s) = call.form.number("DurationSeconds")? {
         context.add(DURATION_KEY, asked_s.to_string());
     }
-    let request = Request {
-        caller: None,
-        action: SIGN_IN_ACTION,
-        resource: &user.arn(IdentityKind::User),
-        context: &context,
-    };
+    let user_arn = user.arn(IdentityKind::User);
+    let request = Request::new(SIGN_IN_ACTION, &user_arn, &context);
     let own = call
         .service
         .catalog()

@@ -326,12 +326,9 @@ impl RequestContext {
         if !self.has_policies() {
             return IdentityDecision::ByRole;
         }
-        let asked = ringfort_policy::Request {
-            caller: None,
-            action,
-            resource: &format!("arn:aws:s3:::{bucket}"),
-            context: &self.context_in(&key.owner, &self.parameters),
-        };
+        let resource = format!("arn:aws:s3:::{bucket}");
+        let context = self.context_in(&key.owner, &self.parameters);
+        let asked = ringfort_policy::Request::new(action, &resource, &context);
         identity::ask(key, &asked)
     }
 
@@ -344,12 +341,8 @@ impl RequestContext {
         let key = self.signer()?;
         let resource = iam_arn(&bucket.owner, &format!("role/{role}"));
         let context = self.context_in(&bucket.owner, &NO_PARAMETERS);
-        let asked = ringfort_policy::Request {
-            caller: None,
-            action: "iam:PassRole",
-            resource: &resource,
-            context: &context.with("iam:PassedToService", "s3.amazonaws.com"),
-        };
+        let context = context.with("iam:PassedToService", "s3.amazonaws.com");
+        let asked = ringfort_policy::Request::new("iam:PassRole", &resource, &context);
         if key.owner == bucket.owner && identity::may_administer(key, &asked) {
             return Ok(());
         }

@@ -132,12 +132,8 @@ impl Call {
     /// Whether the caller may perform an action of IAM or, as an operator, one over the cluster.
     pub(super) fn may(&self, action: &str, resource: &str, context: &Context) -> bool {
         let is_over_cluster = action.starts_with("admin:");
-        let request = Request {
-            caller: None,
-            action,
-            resource: if is_over_cluster { "*" } else { resource },
-            context,
-        };
+        let resource = if is_over_cluster { "*" } else { resource };
+        let request = Request::new(action, resource, context);
         if is_over_cluster {
             return self.account() == OPERATORS_ACCOUNT
                 && matches!(ask(self.key(), &request), IdentityDecision::Allowed(_));
@@ -147,12 +143,7 @@ impl Call {
 
     /// Whether a `Deny` of the caller covers an action of IAM.
     pub(super) fn is_denied(&self, action: &str, resource: &str, context: &Context) -> bool {
-        let request = Request {
-            caller: None,
-            action,
-            resource,
-            context,
-        };
+        let request = Request::new(action, resource, context);
         matches!(ask(self.key(), &request), IdentityDecision::Denied(_))
     }
 
@@ -207,13 +198,8 @@ impl Call {
         let Some(user) = &key.principal else {
             return false;
         };
-        let request = Request {
-            caller: None,
-            action,
-            resource,
-            context: &self.context_of(&user.tags),
-        };
-        serves_itself(key, &request)
+        let context = self.context_of(&user.tags);
+        serves_itself(key, &Request::new(action, resource, &context))
     }
 
     fn refusal(&self, action: &str, resource: &str) -> AdminError {

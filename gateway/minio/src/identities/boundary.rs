@@ -28,12 +28,8 @@ pub(super) fn write(element: &str, buckets: &BTreeSet<String>) -> Option<String>
 
 /// What a policy says about a request to a bucket that has no condition keys.
 fn judge(text: &str, action: &str, bucket: &str) -> Verdict {
-    let request = Request {
-        caller: None,
-        action,
-        resource: &format!("{ARN}{bucket}"),
-        context: &Context::default(),
-    };
+    let (resource, context) = (format!("{ARN}{bucket}"), Context::default());
+    let request = Request::new(action, &resource, &context);
     Policy::parse_of_identity(text).map_or(Verdict::Denied(0), |it| it.judge(&request))
 }
 
