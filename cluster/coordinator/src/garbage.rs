@@ -22,11 +22,7 @@ impl Coordinator {
             Some(state) if !state.is_collectable() => {
                 let mut state = state.clone();
                 state.clear();
-                Change::Write {
-                    state,
-                    body: InlineBody::None,
-                    answer: Vec::new(),
-                }
+                Change::write(state, InlineBody::None)
             }
             _ => Change::Refuse(()),
         };
@@ -47,11 +43,7 @@ impl Coordinator {
                     || !state.ended.is_empty()
                     || !state.extensions.is_empty() =>
             {
-                Change::Write {
-                    state: KeyState::default(),
-                    body: InlineBody::None,
-                    answer: Vec::new(),
-                }
+                Change::write(KeyState::default(), InlineBody::None)
             }
             _ => Change::Refuse(()),
         };

@@ -213,11 +213,7 @@ impl Coordinator {
             if has_history {
                 state.give_version_id(null);
             }
-            Change::Write {
-                state,
-                body: InlineBody::Keep,
-                answer: Vec::new(),
-            }
+            Change::write(state, InlineBody::Keep)
         };
         let operation = self.replacing_operation();
         self.propose(bucket, row, &operation, decide)

@@ -176,11 +176,7 @@ impl Coordinator {
             }
             events.retain(|event| event.id > published);
             state.set_outbox(&events);
-            Change::Write {
-                state,
-                body: InlineBody::Keep,
-                answer: Vec::new(),
-            }
+            Change::write(state, InlineBody::Keep)
         };
 
         let operation = OperationContext {

@@ -224,11 +224,7 @@ impl Coordinator {
             Change::WriteBehind {
                 rows: Vec::new(),
                 needs_room,
-                then: Box::new(Change::Write {
-                    state,
-                    body: InlineBody::Keep,
-                    answer: Vec::new(),
-                }),
+                then: Box::new(Change::write(state, InlineBody::Keep)),
             }
         };
 

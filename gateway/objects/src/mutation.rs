@@ -317,11 +317,8 @@ impl CommitRound<'_, KeyState> {
             });
         }
         trim_ended(&mut state, self.now_ms);
-        (state.uploads.len() < open).then(|| Change::Write {
-            body: unchanged_body(&state),
-            state,
-            answer: Vec::new(),
-        })
+        let body = unchanged_body(&state);
+        (state.uploads.len() < open).then(|| Change::write(state, body))
     }
 
     /// Returns the id and date for a version that a client is writing now.

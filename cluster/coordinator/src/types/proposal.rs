@@ -93,6 +93,17 @@ pub enum Change<S, R> {
     ReadRows(Vec<RowRead>),
 }
 
+impl<S, R> Change<S, R> {
+    /// A write that keeps no answer for a retry.
+    pub const fn write(state: S, body: InlineBody) -> Self {
+        Self::Write {
+            state,
+            body,
+            answer: Vec::new(),
+        }
+    }
+}
+
 /// A request to read the row of an older version, which a proposal needs before it can decide.
 #[derive(Clone, Copy, Debug)]
 pub struct RowRead {

@@ -47,11 +47,8 @@ impl Mutation for DecideKey {
         if let Some((key, _)) = &self.adopted {
             upload.set_key(key);
         }
-        Ok(Some(Change::Write {
-            body: unchanged_body(&state),
-            state,
-            answer: Vec::new(),
-        }))
+        let body = unchanged_body(&state);
+        Ok(Some(Change::write(state, body)))
     }
 }
 

@@ -93,11 +93,7 @@ impl Mutation for PartMutation<'_> {
             None => return Ok(None),
         }
 
-        Ok(Some(Change::Write {
-            state,
-            body: InlineBody::None,
-            answer: Vec::new(),
-        }))
+        Ok(Some(Change::write(state, InlineBody::None)))
     }
 }
 
