@@ -58,13 +58,12 @@ async fn count(
     let mut page = UsagePage::default();
     let next = match stage {
         Stage::Uploads(after) => {
-            let query = ListQuery {
-                prefix: prefix.to_owned(),
-                after: after.clone(),
-                delimiter: None,
-                limit: PAGE_KEYS_WITH_UPLOADS,
-                what: ListWhat::Uploads,
-            };
+            let query = ListQuery::flat(
+                ListWhat::Uploads,
+                prefix,
+                after.clone(),
+                PAGE_KEYS_WITH_UPLOADS,
+            );
             let listed = coordinator.list_in_pieces(bucket, &query).await?;
             for entry in &listed.entries {
                 let Listed::Uploads { key, uploads } = entry else {

@@ -89,13 +89,7 @@ impl Coordinator {
         let mut ids = HashSet::new();
         let mut after = After::Start;
         loop {
-            let query = ListQuery {
-                prefix: prefix.to_owned(),
-                after,
-                delimiter: None,
-                limit: self.scan_page(),
-                what: ListWhat::Objects,
-            };
+            let query = ListQuery::flat(ListWhat::Objects, prefix, after, self.scan_page());
             let page = self.list(BucketRef::SYSTEM, &query).await?;
             for entry in &page.entries {
                 if is_wanted(entry.name()) {

@@ -254,13 +254,7 @@ impl Coordinator {
 
         // Each replica reported its first key under the prefix, but all these keys turned out to be deleted. Search for a live
         // key after the first deleted one.
-        let behind = ListQuery {
-            prefix: prefix.to_owned(),
-            after: After::Key(first_dead),
-            delimiter: None,
-            limit: 1,
-            what: query.what,
-        };
+        let behind = ListQuery::flat(query.what, prefix, After::Key(first_dead), 1);
         // A search that times out is an error, because the prefix may still have a live key.
         let page = found_or_done(self.list_until(bucket, &behind, deadline).await?)?;
         Ok(!page.entries.is_empty())

@@ -69,13 +69,9 @@ impl Objects {
         may_read_tags: MayReadTags<'a>,
     ) -> Result<SearchPage, OperationError> {
         let after = request.after.clone().map(|it| from_payload(it.into()));
-        let query = ListQuery {
-            prefix: request.prefix.clone(),
-            after: after.transpose()?.unwrap_or(After::Start),
-            delimiter: None,
-            limit: request.keys_max.unwrap_or(PAGE_KEYS_MAX),
-            what: ListWhat::Objects,
-        };
+        let after = after.transpose()?.unwrap_or(After::Start);
+        let limit = request.keys_max.unwrap_or(PAGE_KEYS_MAX);
+        let query = ListQuery::flat(ListWhat::Objects, &request.prefix, after, limit);
         let coordinator = self.coordinator();
         let listed = coordinator.list_in_pieces(bucket.reference, &query).await?;
 

@@ -183,13 +183,8 @@ async fn keys(
     bucket: BucketRef,
     after: Option<String>,
 ) -> Result<(Vec<Listed>, Option<String>), ReadError> {
-    let query = ListQuery {
-        prefix: String::new(),
-        after: after.map_or(After::Start, After::Key),
-        delimiter: None,
-        limit: PAGE,
-        what: ListWhat::Objects,
-    };
+    let start = after.map_or(After::Start, After::Key);
+    let query = ListQuery::flat(ListWhat::Objects, "", start, PAGE);
     let listed = coordinator.list(bucket, &query).await?;
     let names = listed.entries.iter().map(|entry| entry.name().to_owned());
     let keys: Vec<_> = names

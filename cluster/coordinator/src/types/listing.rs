@@ -4,7 +4,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::manifest::{BodyOwner, ChunkRef};
-use ringfort_wire::message::{ObjectSummary, UploadSummary};
+use ringfort_wire::message::{After, ListWhat, ObjectSummary, UploadSummary};
 
 /// What to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,13 +12,26 @@ pub struct ListQuery {
     /// Only keys with this prefix.
     pub prefix: String,
     /// Only keys after this position.
-    pub after: ringfort_wire::message::After,
+    pub after: After,
     /// Folds keys into common prefixes. Never empty.
     pub delimiter: Option<String>,
     /// At most this many entries, 1 to 1,000.
     pub limit: usize,
     /// Whether to list objects, open uploads, or keys with versions.
-    pub what: ringfort_wire::message::ListWhat,
+    pub what: ListWhat,
+}
+
+impl ListQuery {
+    /// A query that folds no keys into common prefixes.
+    pub fn flat(what: ListWhat, prefix: &str, after: After, limit: usize) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            after,
+            delimiter: None,
+            limit,
+            what,
+        }
+    }
 }
 
 /// One entry of a page.
@@ -65,7 +78,7 @@ pub struct ListPage {
     pub is_truncated: bool,
     /// Where the next page starts, if this page timed out: everything before this position was examined. If `None`, continue
     /// after the last entry.
-    pub next: Option<ringfort_wire::message::After>,
+    pub next: Option<After>,
 }
 
 /// Which versions to list.
@@ -85,7 +98,7 @@ pub struct VersionQuery {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AfterVersion {
     /// After all versions of this key, or at some other position between keys.
-    Key(ringfort_wire::message::After),
+    Key(After),
     /// After this version of a key.
     Version(ringfort_types::id::ObjectKey, Ballot),
 }

@@ -161,13 +161,7 @@ async fn page<'a>(
     let (mut entries, mut next): (Vec<_>, _) = match (bucket.versioning, after) {
         // An unversioned bucket has no versions to list.
         (Versioning::Unversioned, AfterVersion::Key(after)) => {
-            let query = ListQuery {
-                prefix,
-                after,
-                delimiter: None,
-                limit: KEYS_MAX,
-                what: ListWhat::Objects,
-            };
+            let query = ListQuery::flat(ListWhat::Objects, &prefix, after, KEYS_MAX);
             let page = objects.list(bucket, &query).await?;
             let keys = page.entries.iter().map(|it| it.name().to_owned());
             let last = keys.clone().next_back().filter(|_| page.is_truncated);

@@ -214,13 +214,7 @@ impl ExpiryScan<'_> {
         cursor: &ScanCursor,
         what: ListWhat,
     ) -> Result<(Vec<Listed>, Option<ScanCursor>), ReadError> {
-        let query = ListQuery {
-            prefix: prefix.to_owned(),
-            after: cursor.after.clone(),
-            delimiter: None,
-            limit: PAGE,
-            what,
-        };
+        let query = ListQuery::flat(what, prefix, cursor.after.clone(), PAGE);
         let page = self
             .coordinator
             .list_in_pieces(self.bucket.reference, &query)

@@ -87,13 +87,7 @@ async fn count_uploads(
     after: After,
     page: &mut KeyUsagePage,
 ) -> Result<Stage, ReadError> {
-    let query = ListQuery {
-        prefix: String::new(),
-        after,
-        delimiter: None,
-        limit: PAGE,
-        what: ListWhat::Uploads,
-    };
+    let query = ListQuery::flat(ListWhat::Uploads, "", after, PAGE);
     let listed = coordinator.list_in_pieces(bucket.reference, &query).await?;
     for entry in &listed.entries {
         let row = RowKey::object(bucket.reference.id, parse_key(entry.name())?);
