@@ -40,14 +40,8 @@ impl ObjectHandle<'_> {
         head: Option<ObjectHead>,
     ) -> Result<bool, OperationError> {
         let owner = head.as_ref().map(|it| it.owner);
-        let mut append = Append {
-            version,
-            object: head.map(|head| NewObject {
-                head,
-                inline: Bytes::new(),
-            }),
-            keeps_id: true,
-        };
+        let inline = Bytes::new();
+        let mut append = Append::keeping_id(version, head.map(|head| NewObject { head, inline }));
         let outcome = self.commit_owned(owner, &mut append, PendingChunks::default());
         Ok(!matches!(outcome.await?, Proposed::Refused(_)))
     }
@@ -114,7 +108,16 @@ impl Mutation for Append<'_> {
     }
 }
 
-impl Append<'_> {
+impl<'a> Append<'a> {
+    /// Appends a version under the id that it has in the other store.
+    pub(super) const fn keeping_id(version: &'a ForeignVersion, object: Option<NewObject>) -> Self {
+        Self {
+            version,
+            object,
+            keeps_id: true,
+        }
+    }
+
     pub(super) fn original_id(&self) -> Option<&str> {
         match &self.version.id {
             VersionId::Id(id) if self.keeps_id => Some(id),

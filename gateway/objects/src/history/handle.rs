@@ -67,11 +67,7 @@ impl HistoryHandle<'_> {
         version: &ForeignVersion,
     ) -> Result<Ballot, AppendError<E>> {
         self.check(version, None)?;
-        let append = Append {
-            version,
-            object: None,
-            keeps_id: true,
-        };
+        let append = Append::keeping_id(version, None);
         self.commit(append, PendingChunks::default()).await
     }
 
@@ -119,15 +115,8 @@ impl HistoryHandle<'_> {
         };
         drop(memory);
 
-        self.commit(
-            Append {
-                version,
-                object: Some(object),
-                keeps_id: true,
-            },
-            chunks,
-        )
-        .await
+        self.commit(Append::keeping_id(version, Some(object)), chunks)
+            .await
     }
 
     /// Copies the existing version `of`, without its object lock, and appends the copy to the same key. Returns the copy's
@@ -141,11 +130,7 @@ impl HistoryHandle<'_> {
         self.check::<OperationError>(version, None)?;
         let original = self.0.find(Some(of), true).await?;
         let (object, chunks) = self.0.copy_version(original).await?;
-        let append = Append {
-            version,
-            object: Some(object),
-            keeps_id: true,
-        };
+        let append = Append::keeping_id(version, Some(object));
         self.commit(append, chunks).await
     }
 

@@ -280,11 +280,7 @@ impl ObjectHandle<'_> {
         head.extensions
             .set_bytes(ExtensionTag::KMS_LABEL, label.map(<[u8]>::to_vec));
         let inline = Bytes::new();
-        let append = Append {
-            version,
-            object: Some(NewObject { head, inline }),
-            keeps_id: true,
-        };
+        let append = Append::keeping_id(version, Some(NewObject { head, inline }));
         let chunks = PendingChunks {
             body: None,
             list: Some(placed),

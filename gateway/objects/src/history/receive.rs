@@ -319,11 +319,7 @@ impl ObjectHandle<'_> {
         };
 
         let inline = Bytes::new();
-        let append = Append {
-            version,
-            object: Some(NewObject { head, inline }),
-            keeps_id: true,
-        };
+        let append = Append::keeping_id(version, Some(NewObject { head, inline }));
         Ok(history.commit(append, chunks).await?)
     }
 
