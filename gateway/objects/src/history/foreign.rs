@@ -13,7 +13,7 @@ use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::payload::BodyDigests;
 use ringfort_s3::stored_checksums::{to_algorithm, to_type};
-use ringfort_types::manifest::{Extensions, ObjectHead, StoredChecksum};
+use ringfort_types::manifest::{BodyOwner, BodyPlace, Extensions, ObjectHead, StoredChecksum};
 use ringfort_types::merge::Origin;
 use serde::{Deserialize, Serialize};
 
@@ -156,6 +156,23 @@ impl<E> From<OperationError> for AppendError<E> {
 }
 
 impl ForeignObject {
+    /// Builds the metadata of the object with this body, without its labels and checksums.
+    pub(super) fn head(&self, owner: BodyOwner, body: BodyPlace) -> ObjectHead {
+        ObjectHead {
+            version: Ballot::ZERO,
+            owner,
+            modified_ms: 0,
+            size: self.size,
+            etag: self.etag.clone(),
+            headers: self.headers.headers.clone(),
+            metadata: self.headers.metadata.clone(),
+            checksums: Vec::new(),
+            part_count: self.part_count,
+            body,
+            extensions: Extensions::new(),
+        }
+    }
+
     /// Fails if this object cannot be stored.
     pub(super) fn check<E>(&self) -> Result<(), AppendError<E>> {
         let invalid = |why: &str| Err(AppendError::Invalid(why.to_owned()));

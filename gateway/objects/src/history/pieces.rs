@@ -95,19 +95,7 @@ impl PieceUpload {
 
     /// Builds the metadata of the object with this body, without its labels and checksums.
     pub(super) fn head(&self, object: &ForeignObject, body: BodyPlace) -> ObjectHead {
-        ObjectHead {
-            version: Ballot::ZERO,
-            owner: BodyOwner::Upload(self.id),
-            modified_ms: 0,
-            size: object.size,
-            etag: object.etag.clone(),
-            headers: object.headers.headers.clone(),
-            metadata: object.headers.metadata.clone(),
-            checksums: Vec::new(),
-            part_count: object.part_count,
-            body,
-            extensions: Extensions::new(),
-        }
+        object.head(BodyOwner::Upload(self.id), body)
     }
 }
 

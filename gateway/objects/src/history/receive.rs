@@ -26,7 +26,7 @@ use ringfort_types::data_key::StoredKey;
 use ringfort_types::extensions::encode;
 use ringfort_types::labels;
 use ringfort_types::locks::{lock, set_lock};
-use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead};
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, Extensions};
 use ringfort_wire::task::boxed;
 use tokio::sync::mpsc;
 
@@ -304,19 +304,9 @@ impl ObjectHandle<'_> {
         let storing = self.store_sealed(replica, &object.labels, owner, key, source);
         let (body, chunks) = self.while_open(owner, storing.boxed()).await?;
 
-        let head = ObjectHead {
-            version: Ballot::ZERO,
-            owner,
-            modified_ms: 0,
-            size: object.size,
-            etag: object.etag,
-            headers: object.headers.headers,
-            metadata: object.headers.metadata,
-            checksums: replica.checksums.clone(),
-            part_count: object.part_count,
-            body,
-            extensions: object.labels,
-        };
+        let mut head = object.head(owner, body);
+        head.checksums.clone_from(&replica.checksums);
+        head.extensions = object.labels;
 
         let inline = Bytes::new();
         let append = Append::keeping_id(version, Some(NewObject { head, inline }));

@@ -9,10 +9,9 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, PlacedBody};
-use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
-use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead, PartSummary};
+use ringfort_types::manifest::{BodyList, BodyOwner, PartSummary};
 
 /// How many parts are stored concurrently. Computing one part's MD5 can use only one core, so several parts are needed to use
 /// more.
@@ -38,20 +37,9 @@ impl Transfer<'_> {
         self.object.verify(&digests)?;
         let (list, inline) = self.place(&body, &digests).await?;
 
-        let object = self.object;
-        let mut head = ObjectHead {
-            version: Ballot::ZERO,
-            owner: self.owner,
-            modified_ms: 0,
-            size: object.size,
-            etag: object.etag,
-            headers: object.headers.headers,
-            metadata: object.headers.metadata,
-            checksums: object.checksum.into_iter().collect(),
-            part_count: object.part_count,
-            body: list.place().clone(),
-            extensions: object.labels,
-        };
+        let mut head = self.object.head(self.owner, list.place().clone());
+        head.checksums = self.object.checksum.into_iter().collect();
+        head.extensions = self.object.labels;
         head.set_packed_size(list.packed_size());
         self.cipher
             .seal_checksums(&mut head.checksums, self.handle.coordinator().environment());
