@@ -5,6 +5,7 @@ mod budget;
 mod claim;
 pub mod folders;
 pub mod node;
+mod peers;
 pub mod repair;
 mod replica;
 pub mod restore;

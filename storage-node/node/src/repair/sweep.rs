@@ -13,6 +13,7 @@ mod rows;
 pub(crate) use plan::Plan;
 
 use super::sweep_board::{SweepProgress, SweepReport};
+use crate::peers::ask_peer;
 use crate::replica::{DiskReplica, PoolSlot};
 use plan::{Counts, Neighbour, Pair};
 use ringfort_coordinator::Coordinator;
@@ -24,13 +25,11 @@ use ringfort_types::id::Payload;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{Call, ChangeCountsRequest, DigestsRequest, LeafSet, PartitionDigest};
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::Transport;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one request of a sweep may take.
-const DEADLINE: Duration = Duration::from_secs(10);
 /// The maximum number of rows or chunks in one page of a scan.
 const PIECE: u16 = 1_000;
 /// The maximum number of partitions in one scan.
@@ -233,9 +232,7 @@ pub(crate) async fn sweep_disk(
 impl Sweeper {
     async fn ask<C: Call>(&self, node: NodeId, request: C) -> Result<C::Reply, CallError> {
         let transport = self.transport.as_ref();
-        let payload = Payload::new();
-        let reply = call(transport, node, Lane::Repair, request, payload, DEADLINE).await?;
-        Ok(reply.0)
+        Ok(ask_peer(transport, node, request, Payload::new()).await?.0)
     }
 
     /// Compares what may have changed since the last sweep, and returns the pairs that differ.

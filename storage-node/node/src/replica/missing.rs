@@ -4,6 +4,7 @@
 use super::DiskReplica;
 use super::chunks::verify;
 use super::fetch_queue::{AGAIN, WantedChunk, WantedList};
+use crate::peers::ask_peer;
 use ringfort_engine::{EngineError, Mutation};
 use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::PartitionId;
@@ -14,7 +15,7 @@ use ringfort_types::id::{ChunkId, Payload, RowKey};
 use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, KeyState, PartState};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest};
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::Transport;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -287,17 +288,7 @@ impl DiskReplica {
                 from: 0,
                 len: chunk.len,
             };
-            let deadline = Duration::from_secs(10);
-            let reply = call(
-                transport,
-                node.id,
-                Lane::Repair,
-                request,
-                Payload::new(),
-                deadline,
-            )
-            .await;
-            match reply {
+            match ask_peer(transport, node.id, request, Payload::new()).await {
                 Ok((FetchChunkReply::Found, data)) if verify(chunk, &data).is_ok() => {
                     return Ok(data);
                 }
@@ -372,10 +363,7 @@ impl DiskReplica {
                 after: before.map(|before| ChunkId(before.to_be_bytes())),
                 limit: 1,
             };
-            let payload = Payload::new();
-            let deadline = Duration::from_secs(10);
-            let asked = call(transport, node.id, Lane::Repair, request, payload, deadline);
-            match asked.await {
+            match ask_peer(transport, node.id, request, Payload::new()).await {
                 Ok((reply, _)) if reply.refused.is_empty() => {
                     if let Some(described) = reply.chunks.into_iter().find(|(it, _)| it.id == id) {
                         return Ok(described);

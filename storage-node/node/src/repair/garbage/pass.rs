@@ -5,6 +5,7 @@ use super::rules::{Kind, has_turn, is_first, kind_of, needs_parts};
 use super::tombstones::{DropOutcome, Tombstones, collect_partition, raise_floor};
 use super::undated::RaisedFloors;
 use super::{GarbagePace, GarbageReport};
+use crate::peers::ask_peer;
 use crate::repair::losses::repair_or_report_row;
 use crate::replica::DiskReplica;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
@@ -22,14 +23,12 @@ use ringfort_types::manifest::KeyState;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::Call;
-use ringfort_wire::transport::{Lane, Transport, call};
+use ringfort_wire::transport::Transport;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long one request may take.
-const DEADLINE: Duration = Duration::from_secs(10);
 /// Rows examined in one step.
 const ROWS_A_STEP: usize = 1_000;
 /// Chunks examined in one step.
@@ -55,9 +54,7 @@ impl Collector {
         request: C,
     ) -> Result<C::Reply, CallError> {
         let transport = self.transport.as_ref();
-        let payload = Payload::new();
-        let reply = call(transport, node, Lane::Repair, request, payload, DEADLINE).await?;
-        Ok(reply.0)
+        Ok(ask_peer(transport, node, request, Payload::new()).await?.0)
     }
 }
 

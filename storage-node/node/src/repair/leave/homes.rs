@@ -6,6 +6,7 @@
 //! So a leaving disk compares checksums with the members. Where the checksums differ, the disk checks each chunk. If a chunk is
 //! still needed, the disk sends it to every member that lacks it.
 
+use crate::peers::ask_peer;
 use crate::repair::join::Joiner;
 use crate::repair::owners::OwnerCache;
 use crate::replica::DiskReplica;
@@ -21,12 +22,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };
-use ringfort_wire::transport::{Lane, call};
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// How long one request may take.
-const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A member of a partition, and how to address it.
 #[derive(Clone, Copy)]
@@ -117,15 +113,7 @@ impl<'a> HandoverCheck<'a> {
         }
 
         let transport = self.joiner.transport.as_ref();
-        let asked = call(
-            transport,
-            home.node,
-            Lane::Repair,
-            request,
-            payload,
-            DEADLINE,
-        );
-        match asked.await {
+        match ask_peer(transport, home.node, request, payload).await {
             Ok((reply, _)) => Some(reply),
             Err(CallError::Refused(_)) => None,
             Err(CallError::Unreachable(_) | CallError::TimedOut) => {

@@ -2,6 +2,7 @@
 //! pieces that this disk lacks.
 
 use super::plan::{Source, Step, Survey};
+use crate::peers::ask_peer;
 use crate::repair::Joiner;
 use crate::replica::DiskReplica;
 use futures_util::future::join_all;
@@ -23,15 +24,11 @@ use ringfort_wire::message::{
     StoreChunkRequest,
 };
 use ringfort_wire::seal::matches_digest;
-use ringfort_wire::transport::{Lane, call};
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// How many chunks one job of a disk rebuilds at the same time. Each rebuild needs memory for up to twice the chunk's size.
 pub(super) const REBUILT_AT_ONCE: usize = 3;
-/// How long one request may take.
-const DEADLINE: Duration = Duration::from_secs(10);
 /// Determines how long an unresponsive disk is skipped. The time spent waiting for its reply is multiplied by this factor.
 const BACKOFF_FACTOR: u32 = 3;
 
@@ -353,15 +350,7 @@ impl<'a> Rebuilder<'a> {
         let node = partition.layout.node_of(to.disk).filter(|_| !is_skipped);
         let node = node.ok_or(CallError::TimedOut)?.id;
 
-        let reply = call(
-            self.joiner.transport.as_ref(),
-            node,
-            Lane::Repair,
-            request,
-            payload,
-            DEADLINE,
-        )
-        .await;
+        let reply = ask_peer(self.joiner.transport.as_ref(), node, request, payload).await;
 
         if let Err(error @ (CallError::TimedOut | CallError::Unreachable(_))) = &reply {
             tracing::debug!(%error, disk = %to.disk, "a member of a pool does not answer");

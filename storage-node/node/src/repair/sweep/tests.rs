@@ -12,7 +12,7 @@ use ringfort_ring::layout::{Member, Members, Row};
 use ringfort_ring::merkle::chunk_term;
 use ringfort_wire::locks::Mutex;
 use ringfort_wire::message::{Request, Response, STRIPES};
-use ringfort_wire::transport::BoxFuture;
+use ringfort_wire::transport::{BoxFuture, Lane};
 
 /// The number of partitions in each stripe (group with one change count).
 const STRIPE: usize = 2;
