@@ -42,7 +42,8 @@ use lines::PrepareQueues;
 use members::Members;
 use rebuild_queue::RebuildQueue;
 use ringfort_engine::{
-    CompactReport, CorruptContent, DeleteRoom, Engine, EngineError, Mutation, RecoveryReport,
+    ChunkFacts, CompactReport, CorruptContent, DeleteRoom, Engine, EngineError, Mutation,
+    RecoveryReport,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::place;
@@ -53,6 +54,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Guard, Reason, Refusal};
 use ringfort_types::id::{BucketId, ChunkId};
+use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{DiskClaim, DiskFault, DiskNote, DiskStatus, SyncStatusReply};
@@ -517,6 +519,15 @@ pub(crate) fn node_error(error: EngineError) -> NodeError {
         EngineError::WritesClosed { .. } => NodeErrorCode::WritesClosed,
     };
     NodeError::new(code, error.to_string())
+}
+
+/// Describes a stored chunk as a manifest does.
+pub(crate) const fn chunk_ref(id: ChunkId, facts: &ChunkFacts) -> ChunkRef {
+    ChunkRef {
+        id,
+        len: facts.len_bytes,
+        digest: facts.digest,
+    }
 }
 
 /// Builds the refusal for a request that has the wrong epoch for its partition.

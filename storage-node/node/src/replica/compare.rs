@@ -4,7 +4,7 @@
 //! Only durable state is reported. A replica answers only while it votes, because otherwise its data may be incomplete. The
 //! exception is a restore from backups, which reads disks that do not vote.
 
-use super::{DiskReplica, node_error};
+use super::{DiskReplica, chunk_ref, node_error};
 use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::Leaves;
@@ -155,11 +155,7 @@ impl DiskReplica {
         for (at, (id, _)) in named.into_iter().enumerate() {
             // Treat a chunk whose metadata is unreadable as missing. The scrub will repair it.
             if let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await {
-                let chunk = ringfort_types::manifest::ChunkRef {
-                    id,
-                    len: facts.len_bytes,
-                    digest: facts.digest,
-                };
+                let chunk = chunk_ref(id, &facts);
                 chunks.push((chunk, facts.owner));
             }
             if at + 1 < count && slice.is_over() {

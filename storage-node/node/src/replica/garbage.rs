@@ -5,7 +5,7 @@
 //! writes that began before the *birth bound*.
 
 use super::slots::Shard;
-use super::{DiskReplica, check_epoch, node_error, stale_epoch};
+use super::{DiskReplica, check_epoch, chunk_ref, node_error, stale_epoch};
 use ringfort_engine::compare::ScanBatch;
 use ringfort_engine::walk::{ScanCursor, WalkedRow};
 use ringfort_engine::{Commit, Mutation, StoredRow};
@@ -254,11 +254,7 @@ impl DiskReplica {
             if wanted(id, partition)
                 && let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await
             {
-                let chunk = ChunkRef {
-                    id,
-                    len: facts.len_bytes,
-                    digest: facts.digest,
-                };
+                let chunk = chunk_ref(id, &facts);
                 found.push((chunk, facts.owner));
             }
         }

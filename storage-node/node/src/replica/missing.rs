@@ -1,9 +1,9 @@
 //! Finds and fetches missing chunks: those that an object refers to and that belong on this disk, but are not here. They are
 //! fetched from the other replicas before any other repair (docs/internals/design/bodies.md).
 
-use super::DiskReplica;
 use super::chunks::verify;
 use super::fetch_queue::{AGAIN, WantedChunk, WantedList};
+use super::{DiskReplica, chunk_ref};
 use crate::peers::ask_peer;
 use ringfort_engine::{EngineError, Mutation};
 use ringfort_jobs::{RateLimiter, report};
@@ -320,12 +320,7 @@ impl DiskReplica {
             return Ok(named.clone());
         }
         if let Ok(Some(facts)) = self.inner.engine.chunk_facts(id).await {
-            let chunk = ChunkRef {
-                id,
-                len: facts.len_bytes,
-                digest: facts.digest,
-            };
-            return Ok((chunk, facts.owner));
+            return Ok((chunk_ref(id, &facts), facts.owner));
         }
         self.described_by_peers(transport, layout, id).await
     }

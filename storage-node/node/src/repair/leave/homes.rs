@@ -9,7 +9,7 @@
 use crate::peers::ask_peer;
 use crate::repair::join::Joiner;
 use crate::repair::owners::OwnerCache;
-use crate::replica::DiskReplica;
+use crate::replica::{DiskReplica, chunk_ref};
 use ringfort_engine::EngineError;
 use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
@@ -17,7 +17,6 @@ use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::{LEAVES, Leaves};
 use ringfort_ring::quorum::{Replica, majority};
 use ringfort_types::id::{ChunkId, Payload};
-use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
@@ -199,11 +198,7 @@ impl<'a> HandoverCheck<'a> {
                 to: home.to,
                 partition: home.partition,
                 epoch: home.epoch,
-                chunk: ChunkRef {
-                    id: chunk,
-                    len: facts.len_bytes,
-                    digest: facts.digest,
-                },
+                chunk: chunk_ref(chunk, &facts),
                 owner: facts.owner.clone(),
             };
             let stored = self.ask(&home, request, data.clone()).await;
