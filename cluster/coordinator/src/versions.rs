@@ -233,12 +233,8 @@ impl Coordinator {
             partition: Some(place.partition),
             ..bucket
         };
-        let mut query = VersionQuery {
-            prefix: format!("{key}\0"),
-            after: AfterVersion::Version(key.clone(), id),
-            delimiter: None,
-            limit,
-        };
+        let from = AfterVersion::Version(key.clone(), id);
+        let mut query = VersionQuery::flat(format!("{key}\0"), from, limit);
 
         let mut found = Vec::new();
         loop {

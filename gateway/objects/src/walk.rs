@@ -82,12 +82,7 @@ impl<'a> VersionWalk<'a> {
     pub async fn versions(&self, after: AfterVersion) -> Result<WalkedPage, ReadError> {
         let coordinator = self.coordinator;
         let bucket = self.bucket;
-        let query = VersionQuery {
-            prefix: self.prefix.to_owned(),
-            after,
-            delimiter: None,
-            limit: self.limit,
-        };
+        let query = VersionQuery::flat(self.prefix.to_owned(), after, self.limit);
         let mut page = match self.as_of {
             Some(at) => coordinator.list_versions_as_of(bucket, &query, at).await?,
             None => coordinator.list_versions(bucket, &query).await?,

@@ -217,12 +217,9 @@ impl Coordinator {
             found: None,
             run_start: None,
         };
-        let mut asked = VersionQuery {
-            prefix: query.prefix.clone(),
-            after: AfterVersion::Key(start.clone()),
-            delimiter: None,
-            limit: query.limit.saturating_add(1),
-        };
+        let from = AfterVersion::Key(start.clone());
+        let mut asked =
+            VersionQuery::flat(query.prefix.clone(), from, query.limit.saturating_add(1));
 
         loop {
             asked.limit = asked.limit.max(VERSIONS_MIN).min(self.scan_page());

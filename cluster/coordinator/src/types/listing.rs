@@ -94,6 +94,18 @@ pub struct VersionQuery {
     pub limit: usize,
 }
 
+impl VersionQuery {
+    /// A query that folds no keys into common prefixes.
+    pub const fn flat(prefix: String, after: AfterVersion, limit: usize) -> Self {
+        Self {
+            prefix,
+            after,
+            delimiter: None,
+            limit,
+        }
+    }
+}
+
 /// A position in the order of versions: by key, then from newest to oldest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AfterVersion {

@@ -171,12 +171,7 @@ async fn page<'a>(
             )
         }
         (_, after) => {
-            let query = VersionQuery {
-                prefix,
-                after,
-                delimiter: None,
-                limit: KEYS_MAX,
-            };
+            let query = VersionQuery::flat(prefix, after, KEYS_MAX);
             let page = objects.list_versions(bucket, &query).await?;
             let next = match page.next {
                 Some((last, _)) if matches!(selection, Selection::Key(key) if key != last) => None,
