@@ -27,6 +27,17 @@ pub struct ObjectRef<'a> {
     pub version_id: Option<&'a str>,
 }
 
+impl<'a> ObjectRef<'a> {
+    /// The current version of a key.
+    pub const fn current(bucket: &'a str, key: &'a str) -> Self {
+        Self {
+            bucket,
+            key,
+            version_id: None,
+        }
+    }
+}
+
 /// What precedes an object's body.
 #[derive(Clone, Debug)]
 pub struct ObjectHead {

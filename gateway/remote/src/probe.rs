@@ -39,11 +39,7 @@ impl RemoteStore {
             )),
         };
         let key = format!("{prefix}{name}");
-        let object = ObjectRef {
-            bucket,
-            key: &key,
-            version_id: None,
-        };
+        let object = ObjectRef::current(bucket, &key);
         let stored = self.put_object_and_expiry(object, headers, Payload::of(CONTENT));
         let (stored, expiry) = stored.await.map_err(failed("write to", bucket))?;
         let checked = match expiry {

@@ -13,11 +13,7 @@ impl RemoteStore {
     /// See [`RemoteError`].
     #[boxed]
     pub async fn purge_key(&self, bucket: &str, key: &str) -> Result<bool, RemoteError> {
-        let current = ObjectRef {
-            bucket,
-            key,
-            version_id: None,
-        };
+        let current = ObjectRef::current(bucket, key);
         let has_versions = self.has_versions(bucket).await?;
         if has_versions != Some(true) {
             let headers = match self.once(&S3Request::object(current).delete()).await {

@@ -419,11 +419,7 @@ impl TierClient {
     }
 
     fn object<'a>(&'a self, key: &'a str) -> ObjectRef<'a> {
-        ObjectRef {
-            bucket: &self.definition.bucket,
-            key,
-            version_id: None,
-        }
+        ObjectRef::current(&self.definition.bucket, key)
     }
 }
 

@@ -84,11 +84,7 @@ impl UploadListing {
         }
         let mut uploads = Vec::new();
         for upload in listed {
-            let object = ObjectRef {
-                bucket: &self.bucket,
-                key: &upload.key,
-                version_id: None,
-            };
+            let object = ObjectRef::current(&self.bucket, &upload.key);
             let list_parts = S3Request::object(object)
                 .query("max-parts", "1")
                 .query("uploadId", &upload.upload_id);

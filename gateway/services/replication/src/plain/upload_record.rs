@@ -178,11 +178,7 @@ async fn abort(
     bucket: &str,
     record: &UploadRecord,
 ) -> Result<(), RemoteError> {
-    let there = ObjectRef {
-        bucket,
-        key: record.key.as_str(),
-        version_id: None,
-    };
+    let there = ObjectRef::current(bucket, record.key.as_str());
     match store.abort_upload(there, &record.id).await {
         Err(error) if error.is_not_found() => Ok(()),
         Err(error @ RemoteError::Refused { .. }) => {
