@@ -44,6 +44,11 @@ pub const fn to_type(is_composite: bool) -> ChecksumType {
     }
 }
 
+/// The names of the algorithm and the type that an upload has chosen.
+pub const fn names((kind, is_composite): (ChecksumKind, bool)) -> (&'static str, &'static str) {
+    (to_algorithm(kind).name(), to_type(is_composite).name())
+}
+
 /// The stored form of a full-object checksum.
 pub fn to_stored(value: &ChecksumValue) -> StoredChecksum {
     StoredChecksum {

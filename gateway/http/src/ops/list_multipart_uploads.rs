@@ -160,12 +160,7 @@ fn to_rows(entries: Vec<Listed>, key_marker: &str, id_marker: Option<UploadId>) 
 }
 
 fn listed(bucket: &Bucket, key: String, upload: UploadSummary) -> ListedUpload {
-    let named = upload.checksum.map(|(kind, is_composite)| {
-        (
-            stored_checksums::to_algorithm(kind).name(),
-            stored_checksums::to_type(is_composite).name(),
-        )
-    });
+    let (checksum_algorithm, checksum_type) = upload.checksum.map(stored_checksums::names).unzip();
     ListedUpload {
         key,
         upload_id: upload.id.to_string(),
@@ -175,8 +170,8 @@ fn listed(bucket: &Bucket, key: String, upload: UploadSummary) -> ListedUpload {
         }),
         initiator: owner(&upload.initiator),
         initiated_ms: upload.initiated_ms,
-        checksum_algorithm: named.map(|(algorithm, _)| algorithm),
-        checksum_type: named.map(|(_, kind)| kind),
+        checksum_algorithm,
+        checksum_type,
         storage_class: upload.storage_class,
     }
 }

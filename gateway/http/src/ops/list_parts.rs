@@ -34,12 +34,7 @@ pub(super) async fn list_parts(
     // Check that the upload is still open. If it has ended meanwhile, some parts may have been cleared before we listed them.
     let upload = object.find_upload(upload.id).await?;
 
-    let named = upload.checksum.map(|(kind, is_composite)| {
-        (
-            stored_checksums::to_algorithm(kind).name(),
-            stored_checksums::to_type(is_composite).name(),
-        )
-    });
+    let (checksum_algorithm, checksum_type) = upload.checksum.map(stored_checksums::names).unzip();
     let mut response = xml(write_parts(&ListParts {
         bucket: bucket.name.as_str().to_owned(),
         key: object.key.as_str().to_owned(),
@@ -51,8 +46,8 @@ pub(super) async fn list_parts(
         max_parts: parts_max,
         is_truncated,
         encodes_url,
-        checksum_algorithm: named.map(|(algorithm, _)| algorithm),
-        checksum_type: named.map(|(_, kind)| kind),
+        checksum_algorithm,
+        checksum_type,
         storage_class: labels::storage_class(&upload.extensions).map(str::to_owned),
         parts: parts
             .into_iter()

@@ -186,10 +186,15 @@ impl Document {
 
     /// Writes an element such as `ChecksumCRC32` for each checksum, followed by `ChecksumType`.
     pub(super) fn checksums(&mut self, checksums: &Checksums) {
+        self.part_checksums(checksums);
+        self.optional("ChecksumType", checksums.kind);
+    }
+
+    /// Writes checksums without their type, which only a whole object has.
+    pub(super) fn part_checksums(&mut self, checksums: &Checksums) {
         for (name, value) in &checksums.values {
             self.text(name, value);
         }
-        self.optional("ChecksumType", checksums.kind);
     }
 }
 

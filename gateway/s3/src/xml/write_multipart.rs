@@ -106,10 +106,7 @@ pub fn list_parts(answer: &ListParts) -> String {
         document.time("LastModified", part.last_modified_ms);
         document.etag(&part.etag);
         document.value("Size", part.size_bytes);
-        document.checksums(&Checksums {
-            values: part.checksums.values.clone(),
-            kind: None,
-        });
+        document.part_checksums(&part.checksums);
         document.close("Part");
     }
     document.finish()

@@ -200,10 +200,7 @@ fn object_parts(document: &mut Document, parts: &AttributesParts) {
             document.open("Part");
             document.value("PartNumber", part.number);
             document.value("Size", part.size_bytes);
-            document.checksums(&Checksums {
-                values: part.checksums.values.clone(),
-                kind: None,
-            });
+            document.part_checksums(&part.checksums);
             document.close("Part");
         }
     }
