@@ -16,6 +16,7 @@ const SECTION_BYTES_MAX: usize = 8 * 1024;
 const SIGNATURE_NAME: &str = "x-amz-trailer-signature";
 
 /// Parses a trailer section byte by byte.
+#[derive(Default)]
 pub(super) struct TrailerSection {
     announced: Option<ChecksumAlgorithm>,
     is_signed: bool,
@@ -40,12 +41,7 @@ impl TrailerSection {
         Self {
             announced,
             is_signed,
-            line: Vec::new(),
-            bytes_seen: 0,
-            checksum: None,
-            canonical: Vec::new(),
-            signature: None,
-            has_blank: false,
+            ..Self::default()
         }
     }
 
