@@ -4,7 +4,7 @@
 //! a `Deny` would spare all signed requests, or an `Allow` would admit them.
 
 use crate::anonymous::is_public;
-use crate::policy::document::{is_everyone, items, write};
+use crate::policy::document::{is_everyone, items, statements_of, write};
 use crate::policy::{ARN, Holder, Reading, Translation, is_derived};
 use ringfort_catalog::{Bucket, PolicySource};
 use ringfort_s3::dialect::Dialect;
@@ -149,12 +149,6 @@ fn read(text: &str) -> Result<Value, String> {
         Some(index) => Err(format!("statement {} needs a Principal", index + 1)),
         None => Ok(policy),
     }
-}
-
-/// None, if the text is no policy. Whoever goes on to parse it says what is wrong.
-fn statements_of(text: &str) -> Vec<Value> {
-    let policy: Value = serde_json::from_str(text).unwrap_or_default();
-    items(&policy["Statement"]).to_vec()
 }
 
 fn is_translated(statement: &Value) -> bool {

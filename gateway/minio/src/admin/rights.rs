@@ -151,7 +151,7 @@ impl PolicyCache {
                 keys.push(key);
             }
             for (_, text) in &holder.inline {
-                let mut allowing = statements(text);
+                let mut allowing = document::statements_of(text);
                 allowing.retain(|it| it["Effect"] == "Allow");
                 let key = (String::new(), text.clone());
                 let policy = serde_json::json!({"Statement": allowing});
@@ -179,16 +179,10 @@ async fn read_managed(
     Ok(Some(UserPolicy::new(shown(&policy)?)))
 }
 
-/// The catalog stores only valid policies.
-fn statements(text: &str) -> Vec<Value> {
-    let policy: Value = serde_json::from_str(text).unwrap_or_default();
-    document::items(&policy["Statement"]).to_vec()
-}
-
 /// The statements of [`INLINE_POLICY`].
 fn own_statements(inline: &[(String, String)]) -> impl Iterator<Item = Value> {
     let own = inline.iter().filter(|(name, _)| name == INLINE_POLICY);
-    own.flat_map(|(_, text)| statements(text))
+    own.flat_map(|(_, text)| document::statements_of(text))
 }
 
 /// Removes the statement of [`INLINE_POLICY`] that stands for a group's being disabled.

@@ -46,6 +46,12 @@ pub(crate) fn items(value: &Value) -> &[Value] {
     }
 }
 
+/// None, if the text is no policy. Whoever goes on to parse it says what is wrong. The catalog stores only valid policies.
+pub(crate) fn statements_of(text: &str) -> Vec<Value> {
+    let policy: Value = serde_json::from_str(text).unwrap_or_default();
+    items(&policy["Statement"]).to_vec()
+}
+
 /// Sorted, because MinIO writes its sets in another order each time.
 pub(super) fn strings(value: &Value) -> Vec<String> {
     let text = |item: &Value| {

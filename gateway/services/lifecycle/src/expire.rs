@@ -6,6 +6,8 @@
 
 mod versions;
 
+pub(crate) use versions::is_locked;
+
 use crate::record::Removed;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::audit::AuditEvent;

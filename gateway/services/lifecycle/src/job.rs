@@ -6,7 +6,7 @@
 
 use super::Expiry;
 use super::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
-use crate::expire::Removable;
+use crate::expire::{Removable, is_locked};
 use crate::metrics;
 use crate::record::{LifecycleJob, Removed};
 use futures_util::FutureExt as _;
@@ -22,7 +22,6 @@ use ringfort_jobs::{
 use ringfort_objects::{BucketPass, Objects};
 use ringfort_replication::Replicator;
 use ringfort_ring::ballot::Ballot;
-use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_s3::versioning::Versioning;
@@ -356,10 +355,6 @@ fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
     (buckets, are_all)
 }
 
-fn is_locked(failure: &OperationError) -> bool {
-    matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::AccessDenied)
-}
-
 /// Whether the key can wait for tomorrow's pass while the others go on. Full disks stop no pass, because its deletions free space.
 fn concerns_one_key(failure: &OperationError) -> bool {
     matches!(failure.retry_scope(), RetryScope::Never | RetryScope::Key)
@@ -426,6 +421,7 @@ mod tests {
     use ringfort_catalog::Sharing;
     use ringfort_coordinator::BucketRef;
     use ringfort_ring::id::Generation;
+    use ringfort_s3::error::ErrorCode;
     use ringfort_s3::ownership::ObjectOwnership;
     use ringfort_types::id::BucketId;
 

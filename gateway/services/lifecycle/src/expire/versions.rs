@@ -355,6 +355,6 @@ impl Expiry<'_> {
     }
 }
 
-fn is_locked(failure: &OperationError) -> bool {
+pub(crate) fn is_locked(failure: &OperationError) -> bool {
     matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::AccessDenied)
 }
