@@ -155,6 +155,7 @@ impl Insert<'_> {
         state.record_arrival(version);
 
         let body = object.map_or(InlineBody::None, NewObject::inline_body);
+        let key_body = unchanged_body(&state);
         Ok(Change::WriteBehind {
             rows: inserted_rows(
                 round.row,
@@ -164,11 +165,7 @@ impl Insert<'_> {
                 body,
             ),
             needs_room: object.is_some(),
-            then: Box::new(Change::Write {
-                body: unchanged_body(&state),
-                state,
-                answer: Vec::new(),
-            }),
+            then: Box::new(Change::write(state, key_body)),
         })
     }
 
