@@ -37,8 +37,19 @@ const PING_EVERY: Duration = Duration::from_millis(500);
 /// Once in this many rounds of pings, a control node is asked which disks are slow.
 const ASK_SLOW_EVERY: u64 = 10;
 
+/// The moment of its creation.
+#[derive(derive_more::Deref)]
+struct Began(Instant);
+
+impl Default for Began {
+    fn default() -> Self {
+        Self(Instant::now())
+    }
+}
+
+#[derive(Default)]
 pub(super) struct Health {
-    began: Instant,
+    began: Began,
     /// When each node last answered, in microseconds since `began`.
     heard: RwLock<BTreeMap<NodeId, AtomicU64>>,
     failed: RwLock<HashMap<NodeId, Instant>>,
@@ -62,24 +73,6 @@ struct CachedCounts {
     view: Arc<ClusterView>,
     serving: HashSet<DiskId>,
     counts: PartitionCounts,
-}
-
-impl Default for Health {
-    fn default() -> Self {
-        Self {
-            began: Instant::now(),
-            heard: RwLock::default(),
-            failed: RwLock::default(),
-            slow: RwLock::default(),
-            late: RwLock::default(),
-            full: Mutex::default(),
-            unlisted: Mutex::default(),
-            readiness: Mutex::default(),
-            counted: RwLock::default(),
-            gate: Mutex::default(),
-            pings: Mutex::default(),
-        }
-    }
 }
 
 impl Health {
