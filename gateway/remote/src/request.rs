@@ -16,7 +16,7 @@ use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// A request, which is signed anew for each attempt.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct S3Request {
     pub(crate) method: Method,
     /// Empty if the request is for no bucket.
@@ -35,12 +35,8 @@ impl S3Request {
         let path = path.strip_prefix('/').unwrap_or(path);
         Self {
             method: Method::GET,
-            bucket: String::new(),
             path_and_query: format!("/{}", encoded_key(path)),
-            headers: Vec::new(),
-            payload: None,
-            admin_body: None,
-            accepts_gzip: false,
+            ..Self::default()
         }
     }
 
