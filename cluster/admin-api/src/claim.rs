@@ -49,6 +49,8 @@ impl ClaimKind {
 /// What the evidence says about a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum ClaimState {
     /// A recent check has found it true.
     Confirmed,
@@ -64,11 +66,7 @@ impl ClaimState {
 
     /// Its name in JSON and in metrics.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Confirmed => "confirmed",
-            Self::Unknown => "unknown",
-            Self::Broken => "broken",
-        }
+        self.into_str()
     }
 }
 

@@ -45,6 +45,8 @@ pub const MASTER_KEY: &str = "master";
 /// Who keeps a generation of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum KmsSource {
     /// The nodes.
     #[default]
@@ -61,11 +63,7 @@ impl KmsSource {
 
     /// Its name in JSON and on the command line.
     pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::BuiltIn => "built-in",
-            Self::File => "file",
-            Self::Vault => "vault",
-        }
+        self.into_str()
     }
 }
 

@@ -65,6 +65,8 @@ pub struct TargetDefinition {
 /// Whose names, filters and messages the rules for a target have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum MessageFormat {
     /// MinIO's for a rule with an `arn:minio:` ARN, and AWS's for the others.
     Auto,
@@ -78,11 +80,7 @@ pub enum MessageFormat {
 impl MessageFormat {
     /// As it is written in JSON and on the command line.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Auto => "auto",
-            Self::Aws => "aws",
-            Self::Minio => "minio",
-        }
+        self.into_str()
     }
 }
 

@@ -136,7 +136,9 @@ impl ChecksumAlgorithm {
 }
 
 /// What a multipart object's checksum covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, IntoStaticStr, EnumString)]
+#[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
+#[strum(const_into_str, ascii_case_insensitive)]
 pub enum ChecksumType {
     /// The checksum of the parts' checksums.
     Composite,
@@ -147,17 +149,12 @@ pub enum ChecksumType {
 impl ChecksumType {
     /// Returns the name of this checksum type, as it appears in headers and XML.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Composite => "COMPOSITE",
-            Self::FullObject => "FULL_OBJECT",
-        }
+        self.into_str()
     }
 
     /// Parses `COMPOSITE` or `FULL_OBJECT`, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Composite, Self::FullObject]
-            .into_iter()
-            .find(|t| t.name().eq_ignore_ascii_case(name))
+        name.parse().ok()
     }
 }
 
