@@ -8,7 +8,7 @@ import { bytes, number } from "../lib/format";
 import { href, queryString } from "../lib/route";
 import { useSession } from "../session/session";
 import { openAction } from "../ui/Action";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import { openDialog } from "../ui/Dialog";
 import { Field } from "../ui/fields";
 import { Page } from "../ui/layout";
@@ -87,12 +87,8 @@ export function AccountsPage() {
                 isWideOnly: true,
                 cell: ({ usage }) => usage && number(usage.objects),
               },
-              {
-                title: "Actions",
-                kind: "controls",
-                cell: (it) => <ActionMenu label={`Actions for ${it.name}`} actions={actions(it)} />,
-              },
             ]}
+            menu={actions}
           />
         )}
       </Loaded>

@@ -7,7 +7,7 @@ import { shown } from "../api/shown";
 import { ringfort } from "../lib/command";
 import { RIGHTS, useSession } from "../session/session";
 import { openAction } from "../ui/Action";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import { InfoDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field, Select } from "../ui/fields";
@@ -73,8 +73,8 @@ export function OperatorsPage() {
                 isWideOnly: true,
                 cell: (it) => <code className="muted">{it.access_keys.join(", ")}</code>,
               },
-              mayChange && { title: "Actions", kind: "controls", cell: menu },
             ]}
+            menu={mayChange && menu}
           />
         )}
       </Loaded>
@@ -174,49 +174,42 @@ function create() {
 
 function menu({ name, inline, access_keys, is_disabled }: Operator) {
   const verb = is_disabled ? "Enable" : "Disable";
-  return (
-    <ActionMenu
-      label={`Actions for ${name}`}
-      actions={{
-        "Change rights": () =>
-          openAction({
-            title: `Rights of ${name}`,
-            submit: "Save",
-            replaces: shown<{ users: Operator[] }>(["operators"], ({ users }) => users.find((it) => it.name === name)),
-            effect: "This applies at once, also to their open sessions.",
-            fields: <RightsFields initial={inline.flatMap((it) => grantedBy(it) ?? [])} />,
-            command: (values) => command("set", name, values),
-            onSubmit: async (values) => setRights(name, chosenRights(values)),
-          }),
-        "Create a key":
-          access_keys.length === 0 &&
-          (() =>
-            openAction({
-              title: `Create a key for ${name}?`,
-              submit: "Create",
-              command: ringfort("key create", [], { user: name, account: OPERATORS }),
-              onSubmit: () => createKey(name),
-            })),
-        [verb]: () =>
-          openAction({
-            title: `${verb} ${name}?`,
-            submit: verb,
-            effect: is_disabled
-              ? "Their keys work again."
-              : "Their keys and sessions stop working until you enable them.",
-            command: ringfort(`operator ${verb.toLowerCase()}`, [name]),
-            onSubmit: () => changeOperators({ change: is_disabled ? "enable-user" : "disable-user", name }),
-          }),
-        Delete: () =>
-          openAction({
-            title: `Delete ${name}?`,
-            submit: "Delete operator",
-            isDestructive: true,
-            effect: "Their keys and sessions stop working for good.",
-            command: ringfort("operator delete", [name]),
-            onSubmit: () => changeOperators({ change: "delete-user", name }),
-          }),
-      }}
-    />
-  );
+  return {
+    "Change rights": () =>
+      openAction({
+        title: `Rights of ${name}`,
+        submit: "Save",
+        replaces: shown<{ users: Operator[] }>(["operators"], ({ users }) => users.find((it) => it.name === name)),
+        effect: "This applies at once, also to their open sessions.",
+        fields: <RightsFields initial={inline.flatMap((it) => grantedBy(it) ?? [])} />,
+        command: (values) => command("set", name, values),
+        onSubmit: async (values) => setRights(name, chosenRights(values)),
+      }),
+    "Create a key":
+      access_keys.length === 0 &&
+      (() =>
+        openAction({
+          title: `Create a key for ${name}?`,
+          submit: "Create",
+          command: ringfort("key create", [], { user: name, account: OPERATORS }),
+          onSubmit: () => createKey(name),
+        })),
+    [verb]: () =>
+      openAction({
+        title: `${verb} ${name}?`,
+        submit: verb,
+        effect: is_disabled ? "Their keys work again." : "Their keys and sessions stop working until you enable them.",
+        command: ringfort(`operator ${verb.toLowerCase()}`, [name]),
+        onSubmit: () => changeOperators({ change: is_disabled ? "enable-user" : "disable-user", name }),
+      }),
+    Delete: () =>
+      openAction({
+        title: `Delete ${name}?`,
+        submit: "Delete operator",
+        isDestructive: true,
+        effect: "Their keys and sessions stop working for good.",
+        command: ringfort("operator delete", [name]),
+        onSubmit: () => changeOperators({ change: "delete-user", name }),
+      }),
+  };
 }

@@ -3,7 +3,7 @@
 import { Plus } from "lucide-react";
 import type { ComponentType, ReactNode } from "react";
 import { changeRule, type Setting, useSetting } from "../s3/settings";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import { confirmAction, openDialog } from "../ui/Dialog";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
@@ -35,15 +35,16 @@ export function RulesCard<T>({ bucket, setting, label, empty, columns, Editor, n
       effect: lossOf(rule),
       onSubmit: () => changeRule(setting, bucket, rule, undefined),
     });
-  const menu = (rule: T) => (
-    <ActionMenu
-      label={`Actions for ${nameOf(rule)}`}
-      actions={{ Edit: () => edit(rule), Delete: () => remove(rule) }}
-    />
-  );
-  const all: typeof columns = [...columns, mayEdit && { title: "Actions", kind: "controls", cell: menu }];
+  const menu = mayEdit && ((rule: T) => ({ Edit: () => edit(rule), Delete: () => remove(rule) }));
   const table = (rules: T[]) => (
-    <Table label={label} rows={rules} rowKey={(it) => String(rules.indexOf(it))} columns={all} />
+    <Table
+      label={label}
+      rows={rules}
+      rowKey={(it) => String(rules.indexOf(it))}
+      columns={columns}
+      rowName={(it) => `${nameOf(it)}`}
+      menu={menu}
+    />
   );
   const add = (
     <Button icon={Plus} onPress={() => edit()}>

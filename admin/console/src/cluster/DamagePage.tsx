@@ -10,7 +10,7 @@ import { useSession } from "../session/session";
 import type { Task } from "../tasks/Task";
 import { startTask } from "../tasks/TaskViews";
 import { openAction } from "../ui/Action";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import { Checkbox, Field } from "../ui/fields";
 import { Page } from "../ui/layout";
 import { MorePages, usePages } from "../ui/MorePages";
@@ -76,17 +76,9 @@ export function DamagePage() {
                   isWideOnly: true,
                   cell: (it) => <span className="muted">{dateTime(it.since_ms)}</span>,
                 },
-                mayAccept && {
-                  title: "Actions",
-                  kind: "controls",
-                  cell: (it) => (
-                    <ActionMenu
-                      label={`Actions for ${it.key}`}
-                      actions={{ "Accept the loss": it.bucket !== "" && (() => accept(it)) }}
-                    />
-                  ),
-                },
               ]}
+              rowName={(it) => it.key}
+              menu={mayAccept && ((it) => ({ "Accept the loss": it.bucket !== "" && (() => accept(it)) }))}
             />
             <MorePages query={query} />
           </>

@@ -89,21 +89,15 @@ function KeyTable({ keys, mayManage }: { keys: Generation[]; mayManage: boolean 
         { title: "Kept in", isWideOnly: true, cell: ({ source }) => SOURCES[source] },
         { title: "Fingerprint", isWideOnly: true, cell: ({ fingerprint }) => <code>{fingerprint}</code> },
         { title: "Created", isWideOnly: true, cell: ({ created_ms }) => <time>{dateTime(created_ms)}</time> },
-        mayManage && {
-          title: "Actions",
-          kind: "controls",
-          cell: (key) =>
-            (key.is_current || !key.is_retired) && (
-              <ActionMenu
-                label={`Actions for ${key.name}, generation ${key.generation}`}
-                actions={{
-                  Rotate: key.is_current && (() => rotate(key)),
-                  Retire: !key.is_retired && !(key.is_current && key.name === MASTER) && (() => retire(key)),
-                }}
-              />
-            ),
-        },
       ]}
+      rowName={(key) => `${key.name}, generation ${key.generation}`}
+      menu={
+        mayManage &&
+        ((key) => ({
+          Rotate: key.is_current && (() => rotate(key)),
+          Retire: !key.is_retired && !(key.is_current && key.name === MASTER) && (() => retire(key)),
+        }))
+      }
     />
   );
 }

@@ -3,7 +3,7 @@ import { useLive } from "../cluster/queries";
 import { count, number } from "../lib/format";
 import { type State, StateBadge, Subject } from "../services/parts";
 import { useSession } from "../session/session";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Bar } from "../ui/status";
@@ -50,17 +50,9 @@ export function Rewrites() {
               },
               { title: "State", cell: (it) => <StateBadge state={stateOf(it)} /> },
               { title: "Progress", cell: progress },
-              mayManage && {
-                title: "Actions",
-                kind: "controls",
-                cell: (it) => (
-                  <ActionMenu
-                    label={`Actions for the rewrite of ${it.bucket}`}
-                    actions={{ [isOver(it) ? "Forget" : "Stop"]: () => cancelRewrite(it) }}
-                  />
-                ),
-              },
             ]}
+            rowName={(it) => `the rewrite of ${it.bucket}`}
+            menu={mayManage && ((it) => ({ [isOver(it) ? "Forget" : "Stop"]: () => cancelRewrite(it) }))}
           />
         )}
       </Loaded>

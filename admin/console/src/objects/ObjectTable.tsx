@@ -3,7 +3,7 @@ import { type ReactNode, useState } from "react";
 import { usePermissions } from "../buckets/permissions";
 import { bytes, dateTime } from "../lib/format";
 import type { Entry } from "../s3/list";
-import { ActionMenu, Button, IconButton } from "../ui/Button";
+import { Button, IconButton } from "../ui/Button";
 import { openDialog } from "../ui/Dialog";
 import { NameLink } from "../ui/layout";
 import { Badge } from "../ui/status";
@@ -126,12 +126,9 @@ export function ObjectTable({ bucket, prefix, deleted, entries, order, onSort }:
             isWideOnly: true,
             cell: ({ modified }) => modified && <span className="muted">{dateTime(modified)}</span>,
           },
-          {
-            title: "Actions",
-            kind: "controls",
-            cell: (entry) => <ActionMenu label={`Actions for ${nameOf(entry.key)}`} actions={actionsOn([entry])} />,
-          },
         ]}
+        rowName={(entry) => nameOf(entry.key)}
+        menu={(entry) => actionsOn([entry])}
       />
       {selected.length > 0 && (
         <div className="card selection row">

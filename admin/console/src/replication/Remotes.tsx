@@ -24,7 +24,7 @@ import {
 import { Subject } from "../services/parts";
 import { useSession } from "../session/session";
 import { openAction } from "../ui/Action";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import type { FormValues } from "../ui/Form";
 import { Checkbox } from "../ui/fields";
 import { Card } from "../ui/layout";
@@ -68,21 +68,15 @@ export function Remotes() {
                   isWideOnly: true,
                   cell: ({ bandwidth }) => (bandwidth ? `${bytes(bandwidth)}/s` : "None"),
                 },
-                mayManage && {
-                  title: "Actions",
-                  kind: "controls",
-                  cell: (it) => (
-                    <ActionMenu
-                      label={`Actions for ${it.name}`}
-                      actions={{
-                        Test: () => testRemote(it),
-                        Replace: it.name !== SITE_REMOTE && (() => defineRemote(it)),
-                        Delete: it.name !== SITE_REMOTE && (() => deleteRemote(it)),
-                      }}
-                    />
-                  ),
-                },
               ]}
+              menu={
+                mayManage &&
+                ((it) => ({
+                  Test: () => testRemote(it),
+                  Replace: it.name !== SITE_REMOTE && (() => defineRemote(it)),
+                  Delete: it.name !== SITE_REMOTE && (() => deleteRemote(it)),
+                }))
+              }
             />
           )
         }

@@ -6,7 +6,6 @@ import { download } from "../objects/download";
 import { objectHref } from "../objects/links";
 import { listObjects } from "../s3/list";
 import type { ObjectRef } from "../s3/request";
-import { ActionMenu } from "../ui/Button";
 import { openDialog } from "../ui/Dialog";
 import { NameLink } from "../ui/layout";
 import { MorePages, usePages } from "../ui/MorePages";
@@ -107,12 +106,9 @@ export function PastFolder(props: Props) {
                     isWideOnly: true,
                     cell: ({ object }) => object && <span className="muted">{exactTime(object.modified)}</span>,
                   },
-                  {
-                    title: "Actions",
-                    kind: "controls",
-                    cell: (row) => <ActionMenu label={`Actions for ${nameOf(row.key)}`} actions={actions(row)} />,
-                  },
                 ]}
+                rowName={(row) => nameOf(row.key)}
+                menu={actions}
               />
             )}
             {rows.length === 0 && !query.hasNextPage && (

@@ -8,7 +8,7 @@ import { bytes, count, dateTime, duration, exactTime } from "../lib/format";
 import { navigate, useRoute } from "../lib/route";
 import { versioning } from "../s3/settings";
 import { Remark } from "../services/parts";
-import { ActionMenu, Button } from "../ui/Button";
+import { Button } from "../ui/Button";
 import { confirmAction, openDialog } from "../ui/Dialog";
 import { Card, NameLink } from "../ui/layout";
 import { Empty, Failure, Loaded } from "../ui/states";
@@ -141,12 +141,8 @@ function Snapshots({ bucket, list }: { bucket: string; list: List }) {
           { title: "Taken", cell: ({ created_ms }) => <span className="muted">{exactTime(created_ms)}</span> },
           { title: "Size", kind: "number", isWideOnly: true, cell: size("shown") },
           { title: "Only in this one", kind: "number", isWideOnly: true, cell: size("exclusive") },
-          {
-            title: "Actions",
-            kind: "controls",
-            cell: (it) => <ActionMenu label={`Actions for ${it.name}`} actions={menu(it)} />,
-          },
         ]}
+        menu={menu}
       />
       {space.error && <Failure error={space.error} />}
       {space.data && (

@@ -55,7 +55,9 @@ export function IconButton({ icon: Icon, label, ...props }: ButtonProps & { icon
 }
 
 /** Actions by their labels. Those that are `false` are left out. */
-export function ActionMenu({ label, actions }: { label: string; actions: Record<string, false | (() => void)> }) {
+export type MenuActions = Record<string, false | (() => void)>;
+
+export function ActionMenu({ label, actions }: { label: string; actions: MenuActions }) {
   if (!Object.values(actions).some(Boolean)) return null;
   return (
     <MenuTrigger>

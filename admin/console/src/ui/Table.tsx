@@ -1,6 +1,6 @@
 import { ArrowDown, ArrowUp, ChevronLeft, ChevronRight, SearchX } from "lucide-react";
 import { type ReactNode, useState } from "react";
-import { Button } from "./Button";
+import { ActionMenu, Button, type MenuActions } from "./Button";
 import { Search } from "./fields";
 import { Empty } from "./states";
 
@@ -20,10 +20,18 @@ interface Props<T> {
   rows: T[];
   rowKey: (row: T) => string;
   columns: (Column<T> | false)[];
+  /** Adds a last column with each row's menu. */
+  menu?: false | ((row: T) => MenuActions);
+  /** What the label of a menu calls its row, if not by its key. */
+  rowName?: (row: T) => string;
 }
 
-export function Table<T>({ label, rows, rowKey, columns }: Props<T>) {
+export function Table<T>({ label, rows, rowKey, columns, menu, rowName = rowKey }: Props<T>) {
   const shown = columns.filter((column) => column !== false);
+  if (menu) {
+    const cell = (row: T) => <ActionMenu label={`Actions for ${rowName(row)}`} actions={menu(row)} />;
+    shown.push({ title: "Actions", kind: "controls", cell });
+  }
   const classOf = (column: Column<T>) => `${column.kind ?? ""} ${column.isWideOnly ? "wide-only" : ""}`;
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: a keyboard must be able to scroll a wide table
