@@ -3,7 +3,7 @@
 mod differences;
 pub(crate) mod kept;
 pub(crate) mod locks;
-mod mend;
+pub(crate) mod mend;
 pub(crate) mod record;
 pub(crate) mod remedies;
 pub(crate) mod round;

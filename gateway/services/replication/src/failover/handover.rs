@@ -6,6 +6,7 @@
 use super::commands::{all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
 use super::refusal::refusal;
+use crate::mirror::mend::is_about_damage;
 use crate::mirror::remedies;
 use crate::mirror::round::Delay;
 use crate::state::record::{LinkName, to_position};
@@ -194,6 +195,15 @@ impl Replicator {
             self.check_link(&link).await?;
             link = wait(Instant::now()).await?;
         }
+        if let Some(evidence) = link.info.evidence.as_mut().filter(|_| request.force)
+            && evidence.error.take_if(|it| is_about_damage(it)).is_some()
+        {
+            evidence.unchecked_ms = 0;
+        }
+        let cause = link
+            .info
+            .last_error()
+            .map_or_default(|it| format!(": {it}"));
         let copies = CheckedCopies {
             position,
             is_checked,
@@ -202,7 +212,7 @@ impl Replicator {
         Ok(match copies.arrival() {
             Arrival::Confirmed => None,
             Arrival::Waiting(why) => Some(Delay::Waiting(why)),
-            Arrival::Blocked(why) => Some(Delay::Blocked(why)),
+            Arrival::Blocked(why) => Some(Delay::Blocked(why + &cause)),
         })
     }
 

@@ -18,6 +18,11 @@ const DAMAGED_THERE: &str = "versions may be damaged there: run `ringfort damage
 const DAMAGED_AT_BOTH: &str =
     "the follower has lost a body that is damaged here too: follow `ringfort damage list` here";
 
+/// Whether a check has failed only because the destination cannot read some versions.
+pub(crate) fn is_about_damage(error: &str) -> bool {
+    error.ends_with(DAMAGED_THERE) || error.ends_with(DAMAGED_AT_BOTH)
+}
+
 impl Link {
     /// Fails if a lost body has not arrived, or while the destination has other damage. The other bodies are sent all the same.
     /// Only the paired site gets any.

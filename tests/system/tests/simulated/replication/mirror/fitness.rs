@@ -282,7 +282,7 @@ fn a_lost_body_is_neither_confirmed_nor_switched_to() {
 }
 
 #[test]
-fn a_suspected_loss_is_not_confirmed() {
+fn a_suspected_loss_is_not_confirmed_and_only_force_passes_it() {
     use ringfort_types::damage::{FoundBy, Suspicion};
     on_sites(false, async |here, there| {
         here.send("PUT /bucket/key", &"x".repeat(200_000)).await;
@@ -303,6 +303,8 @@ fn a_suspected_loss_is_not_confirmed() {
         pass_seconds(60).await;
         assert_eq!(damaged(&there).await, 1);
         assert!(!is_confirmed(&here).await);
+        switch(&here, false).await.unwrap_err();
+        switch(&here, true).await.unwrap();
     });
 }
 
