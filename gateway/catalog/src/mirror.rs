@@ -12,7 +12,8 @@ use crate::paired_bucket::INCARNATION;
 use crate::record::{self, BucketRecord, KeyRecord, RecordError, Stored, read_extension};
 use crate::registers::PreparedWrite;
 use crate::{
-    Bucket, Catalog, CatalogError, DirectoryCheck, SHARDS_MAX, access_keys, directory_check, quota,
+    Bucket, Catalog, CatalogError, DirectoryCheck, Identity, SHARDS_MAX, access_keys,
+    directory_check, mark_disabled, quota,
 };
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -126,6 +127,17 @@ impl IdentityRecord {
             account: self.account.clone(),
             ..*self
         })
+    }
+
+    /// Disables this user if it is `other` under another name.
+    pub fn disable_if_same(&mut self, other: &Self) {
+        if let [Ok(mut user), Ok(other)] =
+            [&*self, other].map(|it| record::decode::<Identity>(&it.bytes))
+            && user.id == other.id
+        {
+            mark_disabled(&mut user.inline, true);
+            (self.bytes, self.is_disabled) = (record::encode(&user), true);
+        }
     }
 }
 

@@ -16,6 +16,9 @@ pub(crate) const LOCK_STAYS: &str = "only the follower has object lock, which no
 /// Stands for the replaced rights that a report has no room to name.
 pub(crate) const MORE_RIGHTS: &str = "more-rights";
 
+/// The [`stage`] that removes what others may have needed.
+pub(crate) const LAST_REMOVALS: u8 = 6;
+
 /// All that is known of one item.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Facts {
@@ -64,10 +67,8 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
     let state = follower.map(|it| it.state);
     let is_other_bucket = follower.and_then(|it| it.origin) != leader.origin;
     let needs_role = name.starts_with(BUCKET) && (state == Some(State::Loose) || agreed.is_none());
-    let is_disabled_alone = state == Some(State::Inactive) && leader.state != State::Inactive;
     let is_revoked = matches!(kind_of(name), "key" | "user" | "role")
-        && agreed.is_some()
-        && follower.is_none_or(|it| is_disabled_alone && Some(it.digest) != agreed);
+        && (agreed.is_some() && follower.is_none() || is_disabled_here(facts));
     if leader.state == State::Unreadable {
         Verdict::Differs(SiteDifferenceKind::Refused)
     } else if state == Some(State::Local) {
@@ -82,6 +83,13 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
     } else {
         Verdict::Copy
     }
+}
+
+/// Whether the follower has disabled a key or a user, which the leader has not, or no longer has under this name.
+pub(crate) fn is_disabled_here(facts: Facts) -> bool {
+    let is_off = |it: &Entry| it.state == State::Inactive;
+    let own = facts.follower.filter(is_off).zip(facts.agreed);
+    own.is_some_and(|(own, agreed)| own.digest != agreed) && facts.leader.filter(is_off).is_none()
 }
 
 /// Whether copying the leader's item undoes a change of the follower's, without an operator having asked for that.
@@ -136,7 +144,7 @@ pub(crate) fn stage(name: &str, verdict: Verdict) -> u8 {
         (false, "user" | "role" | "account") => 3,
         (false, "bucket") => 4,
         (false, "key") => 5,
-        (true, _) => 6,
+        (true, _) => LAST_REMOVALS,
         (false, _) => 7,
     }
 }

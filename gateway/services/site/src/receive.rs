@@ -132,10 +132,9 @@ impl Sites {
         let mut work = Work::plan(pair, offer, &own, &latest.unwrap_or_default());
         let changes = work.take_ready();
 
-        let differing = work.differing_users();
         let mut preparations = Vec::new();
         for change in &changes {
-            preparations.push(self.prepare(pair, *change, &differing).boxed());
+            preparations.push(self.prepare(pair, *change, &work).boxed());
         }
         let prepared = run_all(preparations).await;
         let mut prepared = prepared

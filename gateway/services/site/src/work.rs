@@ -3,8 +3,8 @@
 use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest, is_check};
 use crate::kept::kept_copies;
 use crate::plan::{
-    Facts, MORE_RIGHTS, Verdict, change_of, judge, kind_of, may_lose_revocation, replaces_change,
-    stage,
+    Facts, LAST_REMOVALS, MORE_RIGHTS, Verdict, change_of, is_disabled_here, judge, kind_of,
+    may_lose_revocation, replaces_change, stage,
 };
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
@@ -58,6 +58,8 @@ pub(crate) struct Work<'a> {
     conflicts: BTreeSet<String>,
     /// Of the follower's changes that the leader's replace. Each report hands them on to the next.
     pub(crate) notes: BTreeSet<SiteDifference>,
+    /// The users that were disabled only here. They stay so if the leader renames them.
+    pub(crate) disabled: Vec<&'a str>,
     outcome: Outcome,
 }
 
@@ -104,6 +106,7 @@ impl<'a> Work<'a> {
             differences: BTreeSet::new(),
             conflicts: BTreeSet::new(),
             notes,
+            disabled: Vec::new(),
             outcome: Outcome::default(),
         };
         let refused: BTreeSet<&str> = offer.refused.iter().map(|it| it.name.as_str()).collect();
@@ -133,6 +136,8 @@ impl<'a> Work<'a> {
     }
 
     fn add(&mut self, name: &'a str, facts: Facts) {
+        let is_disabled = kind_of(name) == "user" && is_disabled_here(facts);
+        self.disabled.extend(is_disabled.then_some(name));
         let agreed = match judge(name, facts) {
             Verdict::Same(digest) => Some(digest),
             Verdict::Ignore => None,
@@ -152,7 +157,11 @@ impl<'a> Work<'a> {
                 }
                 self.waiting.push(Change {
                     name,
-                    stage: stage(name, verdict),
+                    // Its record must outlast the arrival of its new name, if it has one.
+                    stage: match verdict {
+                        Verdict::Remove if is_disabled => LAST_REMOVALS,
+                        _ => stage(name, verdict),
+                    },
                     facts,
                     item: self
                         .offer

@@ -3,7 +3,7 @@
 use crate::inventory::{Item, bucket_of, digest, is_check, is_linked};
 use crate::plan::{kind_of, replaces_change};
 use crate::record::Pair;
-use crate::work::{Change, Written};
+use crate::work::{Change, Work, Written};
 use crate::{SiteError, Sites};
 use ringfort_admin_api::replication::LinkAction;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
@@ -32,14 +32,14 @@ pub(crate) enum Step<'a> {
 }
 
 impl Sites {
-    /// Prepares a change, or refuses it if this site's record is damaged. `differing`: the users that are not the leader's.
+    /// Prepares a change, or refuses it if this site's record is damaged.
     pub(crate) async fn prepare<'a>(
         &self,
         pair: &Pair,
         change: Change<'a>,
-        differing: &[&str],
+        work: &Work<'_>,
     ) -> Result<Step<'a>, SiteError> {
-        match self.prepare_write(pair, change, differing).await {
+        match self.prepare_write(pair, change, work).await {
             Err(SiteError::Catalog(error)) if error.damage().is_some() => Ok(Step::Over(
                 Written::Partly(change.facts.agreed, error.to_string()),
             )),
@@ -51,7 +51,7 @@ impl Sites {
         &self,
         pair: &Pair,
         change: Change<'a>,
-        differing: &[&str],
+        work: &Work<'_>,
     ) -> Result<Step<'a>, SiteError> {
         let (name, digest) = (change.name, change.facts.leader.map_or(0, |it| it.digest));
         let bucket = bucket_of(name).map(|_| bucket_name(name)).transpose()?;
@@ -64,7 +64,15 @@ impl Sites {
                 let mut record = IdentityRecord::parse(name, bytes.clone())?;
                 refuse_operators(&record.account)?;
                 if is_check(name) {
-                    self.catalog.adopt_check(&mut record, differing).await?;
+                    self.catalog
+                        .adopt_check(&mut record, &work.differing_users())
+                        .await?;
+                }
+                if kind_of(name) == "user" && change.facts.follower.is_none() {
+                    for former in &work.disabled {
+                        let former = self.catalog.identity_record(former).await?;
+                        former.inspect(|it| record.disable_if_same(it));
+                    }
                 }
                 let record = self.keep_rotation(pair, change, record).await?;
                 let write = self.catalog.prepare_identity(name, Some(&record)).await?;

@@ -203,6 +203,30 @@ fn a_follower_takes_only_revocations_and_warns_of_them() {
 }
 
 #[test]
+fn a_rename_at_the_leader_does_not_enable_a_user_at_the_follower() {
+    on_pair(async |here, there| {
+        let user = ringfort_catalog::IdentityKind::User;
+        let name = |it: &str| it.to_owned();
+        for it in ["ann", "bob"] {
+            change(&here, IdentityChange::CreateUser { name: name(it) }).await;
+        }
+        here.sync().await;
+        change(&there, IdentityChange::DisableUser { name: name("ann") }).await;
+        let [leader, follower] = [&here, &there].map(|it| it.gateway().catalog().clone());
+        for (old, new) in [("ann", "anna"), ("bob", "bobby"), ("anna", "zoe")] {
+            let renamed = leader.rename_identity(("root", user, old), new, None);
+            renamed.await.unwrap();
+            here.sync().await;
+            let found = follower.identity("root", user, new).await.unwrap();
+            assert_eq!(found.is_disabled(), old != "bob", "{new}");
+            follower.identity("root", user, old).await.unwrap_err();
+        }
+        let refusal = try_switch(&here, all()).await.why.unwrap();
+        assert!(refusal.contains("zoe"), "{refusal}");
+    });
+}
+
+#[test]
 fn a_promoted_site_without_the_key_refuses_uploads() {
     on_pair(async |here, there| {
         create_kms_key(&here).await;
