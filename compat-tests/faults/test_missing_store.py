@@ -318,6 +318,19 @@ def test_the_image_creates_no_store_beside_a_mounted_minio_volume(host):
         assert code == 0, said
 
 
+def test_a_copy_of_the_first_folder_opens_no_disk_of_its_original_unasked(tmp_path):
+    store = fill(Store(tmp_path, ("first", "second"), SMALL))
+    copy = shutil.copytree(store.data, tmp_path / "copy")
+    alone = [store.binary, "server", "--data", copy]
+    for more in (["--check"], []):
+        code, said = run([*alone, *more])
+        assert code == 2 and str(tmp_path / "second") in said, said
+    assert run([*alone, "--data", tmp_path / "second", "--check"])[0] == 0
+    assert buckets(store) == ["kept"]
+    shutil.rmtree(store.data)
+    assert run([*alone, "--check"])[0] == 0
+
+
 def test_a_home_that_cannot_be_written_gives_a_new_store_that_says_so(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", os.devnull)
     store = Store(tmp_path, more=SMALL).start()

@@ -20,6 +20,7 @@ use record::{FolderRecord, spare_state_folder};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::is_majority;
 use ringfort_storage_node::folders::says_new;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use verdict::{Absence, Content, FolderFacts, judge};
 
@@ -45,6 +46,7 @@ impl MissingFolders {
             // A disk inside the process's own folder moves with it.
             let is_inside = |disk: &Path| kept.data.iter().any(|it| disk.starts_with(it));
             folders.extend(kept.disk.iter().filter(|it| !is_inside(it)).cloned());
+            refuse_copy(&folders, kept.data.as_deref())?;
         }
         if kept.data.is_none() {
             // A first start puts a disk there, which may have a mount of its own.
@@ -104,6 +106,32 @@ impl MissingFolders {
             ))),
             _ => Ok(()),
         }
+    }
+}
+
+/// Refuses the first of the `folders` if it is a copy of the `original` one, and would open the others only because it remembers them.
+/// They are still the original's disks. Blocks.
+fn refuse_copy(folders: &[PathBuf], original: Option<&Path>) -> Result<(), Failure> {
+    let identity = |folder: &Path| {
+        let found = folder
+            .metadata()
+            .ok()
+            .filter(|_| remembered_path(folder).exists());
+        found.map(|it| (it.dev(), it.ino()))
+    };
+    let (Some(original), [own, disk, ..]) = (original.filter(|it| *it != folders[0]), folders)
+    else {
+        return Ok(());
+    };
+    match [original, own].map(|it| probe::one(it, identity).flatten()) {
+        [Some(then), Some(now)] if then != now => Err(Failure::usage(format!(
+            "{} is a copy of {}, so it would change that store's disk {}: name all folders that the copy should use, a server's with \
+             --data and a node's with --disk",
+            own.display(),
+            original.display(),
+            disk.display()
+        ))),
+        _ => Ok(()),
     }
 }
 
