@@ -56,15 +56,7 @@ impl Sites {
     /// Asks the other site why it is unfit.
     #[boxed]
     pub(crate) async fn unfitness_of_peer(&self) -> Result<Vec<Obstacle>, SiteError> {
-        let mut objections = match self.inspect_peer().await {
-            // Without a free byte, the other site cannot even record that it was asked.
-            Err(SiteError::Peer(why))
-                if FailureCause::of(&why) == Some(FailureCause::DisksFull) =>
-            {
-                vec![difference(Refused, HEALTH, why)]
-            }
-            objections => objections?,
-        };
+        let mut objections = self.inspect_peer().await?;
         // `replication show --wait` ends at the first link that is blocked, so it may never reach the lost bodies.
         if objections.iter().any(|it| it.name == DAMAGE) {
             self.replicator.check_pair_links().await?;
@@ -216,6 +208,16 @@ fn compare(leaders: &[Settings], followers: &[Settings]) -> Vec<SiteDifference> 
         (there != here).then(|| difference(Refused, topic, why))
     });
     differing.collect()
+}
+
+/// The obstacle that an error stands for, if the other site has no room. Without a free byte, it cannot even record that it was asked.
+pub(crate) fn lack_of_room(error: SiteError) -> Result<Obstacle, SiteError> {
+    match error {
+        SiteError::Peer(why) if FailureCause::of(&why) == Some(FailureCause::DisksFull) => {
+            Ok(to_obstacle(difference(Refused, HEALTH, why)))
+        }
+        other => Err(other),
+    }
 }
 
 fn unknown() -> SiteDifference {

@@ -1,5 +1,6 @@
 //! Reverses the flow of identities and settings, beside a switch of all buckets. An unpaired site has nothing to reverse.
 
+use crate::fitness::lack_of_room;
 use crate::inventory::{BUCKET, SETTINGS, bucket_of, digest, is_linked};
 use crate::job::Task;
 use crate::obstacles::{explain, is_kept};
@@ -69,6 +70,16 @@ impl Sites {
     /// If the follower cannot be brought up to date.
     #[boxed]
     pub async fn prepare_handover(
+        &self,
+        request: &RoleChange,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Handover>, SiteError> {
+        let prepared = self.find_obstacles(request, warnings).await;
+        prepared.or_else(|error| Ok(Some(refusal(request, &[lack_of_room(error)?]))))
+    }
+
+    #[boxed]
+    async fn find_obstacles(
         &self,
         request: &RoleChange,
         warnings: &mut Vec<String>,
