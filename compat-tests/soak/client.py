@@ -12,7 +12,7 @@ from typing import Any
 from xml.etree.ElementTree import Element
 
 from harness.history import Answer, Connection
-from harness.made import made_bytes
+from harness.made import made_bytes, made_hex
 
 from .journal import Journal
 from .model import MARKER, Key, Seen, Version, Versions, Violation
@@ -23,6 +23,12 @@ Query = Sequence[tuple[str, str]]
 NAME = "x-amz-meta-name"
 ENCRYPTION = "x-amz-server-side-encryption"
 CUSTOMER_PREFIX = "customer/"
+
+
+def body_of(version: Version) -> bytes:
+    """Half of all bodies can be compressed."""
+    make = random.Random(version.content).choice((made_bytes, made_hex))
+    return bytes(make(version.content, version.size))
 
 
 def md5_of(body: bytes) -> str:
@@ -157,7 +163,7 @@ class Client:
             if time.time() < version.expires_at:
                 raise Violation(f"{key} has lost {version}")
             return None
-        body = made_bytes(version.content, version.size)
+        body = body_of(version)
         wanted = {NAME: version.name, "etag": version.etag, ENCRYPTION: version.encryption}
         if wrong := {name: answer.headers.get(name) for name, value in wanted.items() if value not in (None, answer.headers.get(name))}:
             raise Violation(f"{key} has {wrong}, but must be {version}")

@@ -144,6 +144,8 @@ class Deployment:
             s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=bucket == LOCKED)
         for bucket in (REPLICATED, SNAPSHOTS):
             s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        for bucket, setting in {PLAIN: "encrypted-too", LOCKED: "on", REPLICATED: "encrypted-too", SNAPSHOTS: "on"}.items():
+            admin("bucket", "compression", bucket, setting)
         uploads = {"Filter": {}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 4}}
         rules: dict[str, list[dict[str, Any]]] = {
             PLAIN: [

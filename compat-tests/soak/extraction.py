@@ -7,9 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from harness.made import made_bytes
-
-from .client import CUSTOMER_PREFIX, customer_secret
+from .client import CUSTOMER_PREFIX, body_of, customer_secret
 from .deployment import WITNESSED, Deployment
 from .journal import Journal
 from .model import MARKER, Key, Version, match
@@ -70,7 +68,7 @@ def wrong_fields(version: Version, line: Line, target: Path, is_latest: bool) ->
     if version.name != MARKER:
         is_right |= {
             "status": line["status"] == "written" or (line["status"] == "tiered" and version.may_be_tiered),
-            "bytes": line["status"] != "written" or (target / line["path"]).read_bytes() == made_bytes(version.content, version.size),
+            "bytes": line["status"] != "written" or (target / line["path"]).read_bytes() == body_of(version),
             "size": line["size"] == version.size,
             "etag": version.etag is None or line["etag"].strip('"') == version.etag.strip('"'),
             "legal_hold": version.is_held in (None, bool(line["legal_hold"])),

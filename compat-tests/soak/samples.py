@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 
-from .deployment import MIB, WITNESSES, Deployment
+from .deployment import MIB, PLAIN, WITNESSES, Deployment
 from .journal import Journal
 from .level import trend
 from .workload import Workload
@@ -115,6 +115,10 @@ class Samples:
             self.journal.say(f"the disk was {median(used):.0%} full in the second half ({min(used):.0%} to {max(used):.0%})")
         if is_judged and not (used and FULL_MIN <= median(used) <= FULL_MAX):
             self.journal.fail("the disks' use", f"it must be {FULL_MIN:.0%} to {FULL_MAX:.0%}: change --disk-mib or --rate")
+        saved = self.deployment.cluster.admin("bucket", "show", PLAIN)["saved_bytes"] or 0
+        self.journal.say(f"compression saves {saved / MIB:.0f} MiB in the bucket {PLAIN}")
+        if not saved:
+            self.idle_features.add("bytes that compression saves")
         if is_judged and self.idle_features:
             self.journal.fail("idle features", f"no gateway has counted {sorted(self.idle_features)}")
         elif self.idle_features:

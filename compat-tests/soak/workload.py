@@ -7,9 +7,8 @@ import time
 from dataclasses import replace
 
 from harness.imports import in_parallel
-from harness.made import made_bytes
 
-from .client import CUSTOMER_PREFIX, ENCRYPTION, NAME, Client, Failed, by_id, customer_headers, md5_of, result_of
+from .client import CUSTOMER_PREFIX, ENCRYPTION, NAME, Client, Failed, body_of, by_id, customer_headers, md5_of, result_of
 from .deployment import CODED, CONVERTED, DAY_SECONDS, EXPIRY_DAYS, KMS_KEY, LOCKED, MIB, PLAIN, REPLICATED, SNAPSHOTS, TIER, Deployment
 from .journal import Journal
 from .model import MARKER, Key, Version, Versions, Violation
@@ -136,7 +135,7 @@ class Worker(Client):
         if copy:
             self.change(key, self.outcome(key, version), "PUT", (), headers | copy | {"x-amz-metadata-directive": "REPLACE"})
         else:
-            body = made_bytes(version.content, version.size)
+            body = body_of(version)
             self.change(key, self.outcome(key, version), "PUT", (), headers | {"content-md5": md5_of(body)}, body)
 
     def draw_options(self, key: Key, version: Version) -> tuple[Version, dict[str, str]]:
@@ -161,7 +160,7 @@ class Worker(Client):
         # Rules count an object's age from the start of its upload.
         outcome = self.outcome(key, version)
         upload = ("uploadId", result_of(self.send("POST", key, [("uploads", "")], headers)).findtext("UploadId", ""))
-        body, parts = made_bytes(version.content, version.size), ""
+        body, parts = body_of(version), ""
         for number, start in enumerate(range(0, max(version.size, 1), PART_BYTES), 1):
             part, query = body[start : start + PART_BYTES], [("partNumber", str(number)), upload]
             if copy:
@@ -205,7 +204,8 @@ class Workload:
             key, name = Key(PLAIN, f"ballast/{len(self.ballast):05}"), next(self.filler.names)
             self.ballast.append(key)
             headers = {NAME: name, "x-amz-storage-class": self.filler.random.choice(("STANDARD", CODED))}
-            self.filler.change(key, (Version(name, name, 2 * MIB, id="null"),), "PUT", (), headers, made_bytes(name, 2 * MIB))
+            version = Version(name, name, 2 * MIB, id="null")
+            self.filler.change(key, (version,), "PUT", (), headers, body_of(version))
 
     def run(self, number: int, rate: float, stopped: threading.Event) -> None:
         due = self.journal.now() + number / rate
