@@ -80,7 +80,9 @@ def test_an_export_of_every_setting_makes_an_equal_store(start, tmp_path, monkey
     far.s3().create_bucket(Bucket="cold")
     monkeypatch.setenv("SECRET", "from-the-variable")
     written(tmp_path / "read.json", '{"Statement": {"Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}')
-    first.ringfort("apply", written(tmp_path / "most.yaml", (REPOSITORY / "gateway/services/setup/src/tests/everything.yaml").read_text()))
+    everything = (REPOSITORY / "gateway/services/setup/src/tests/everything.yaml").read_text()
+    # A store refuses a link to a provider that it does not have.
+    first.ringfort("apply", written(tmp_path / "most.yaml", re.sub(r"(?m)^ +links: .*\n", "", everything)))
     there = {"endpoint": f"http://{far.endpoint}", "access_key": far.keys().access_key, "secret_key": far.keys().secret_key}
     rest = {
         "remotes": {"far": there | {"bandwidth": "1MiB", "accounts": ["root", "acme"]}},
