@@ -13,7 +13,7 @@
 //!            40 20  zero, reserved
 //!            60  4  crc32c over salt ‖ head[0..60] ‖ fields ‖ frame sums
 //! fields  := by kind, below; a reader ignores what follows the fields it knows (room for later ones). Zeros may follow
-//!            those of a Chunk, to start its payload on a page
+//!            them, to start a Chunk's payload on a page, or to end a commit on one
 //! sums    := crc32c of each 64 KiB frame of the payload
 //! payload := Row: state ‖ inline body.  Chunk: its bytes.  Others: nothing.
 //! ```
@@ -53,8 +53,8 @@ use super::location::{Location, Position};
 
 /// Records begin at multiples of this.
 pub(crate) const RECORD_ALIGN: u64 = 64;
-/// Each group commit begins at a multiple of this size, so no two commits share a sector of 512 bytes. They do share the 4 KiB sectors
-/// of most drives. If a power cut destroys such a sector while it is written, the earlier commits in it are lost on this disk.
+/// Each group commit begins at a multiple of this size, so no two commits share a sector of 512 bytes. They may share the 4 KiB sectors
+/// of most drives, which a power cut can destroy. So a disk without another replica ends each commit on a page.
 pub(crate) const COMMIT_ALIGN: u64 = 512;
 /// Length of the fixed head.
 pub(crate) const HEAD_LEN: usize = 64;
@@ -324,7 +324,7 @@ pub(crate) fn align_payload(fields: &mut Vec<u8>, offset: u64, payload_len: usiz
 }
 
 /// The fields of a record's head that tell crash recovery how the record relates to the rest of the log.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct LogOrder {
     pub sequence: u64,
     /// Whether the record is a copy of an earlier one, written by compaction, a scrub or crash recovery.

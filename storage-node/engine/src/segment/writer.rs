@@ -84,6 +84,8 @@ pub struct Writer {
     /// The start of the last commit that contained large chunks. Set only on a spinning disk.
     streamed_at: Option<Instant>,
     quiet_after: Duration,
+    /// Whether the current commit ends on a page ([`Writer::fill_page`]).
+    fills_page: bool,
 }
 
 /// A record in the commit being built.
@@ -91,7 +93,7 @@ pub struct Writer {
 struct PendingRecord {
     item: QueuedRecord,
     encoded: EncodedRecord,
-    sequence: u64,
+    order: LogOrder,
     location: Location,
 }
 
@@ -116,6 +118,7 @@ impl Writer {
             has_deferred_chunk: false,
             streamed_at: None,
             quiet_after: QUIET_AFTER,
+            fills_page: false,
         }
     }
 
@@ -190,6 +193,9 @@ impl Writer {
         if !self.is_recovering && self.checkpointer.is_overdue() {
             self.checkpointer.wait_or_give_up();
         }
+        // A nearly full disk needs its room for deletes and compaction.
+        self.fills_page = self.store.is_alone.load(Ordering::Relaxed)
+            && self.store.unclaimed_bytes() >= self.store.options.left_by_bodies();
         let needed = self.item_len(&first);
         let has_room =
             self.segment.is_some() && self.offset + needed + END_MARKER_ROOM <= self.room_end;
@@ -257,7 +263,7 @@ impl Writer {
         // Assume the longest possible key. The result is an upper bound, which is enough to check that the item fits.
         let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
         let key_len = 1024 + 256;
-        let padding = if starts_on_page(item) { PAGE_BYTES } else { 0 };
+        let padding = usize::from(starts_on_page(item) || self.fills_page) * PAGE_BYTES;
         record_len(key_len + 4 * frame_count(payload_len), payload_len)
             + (HEAD_LEN + padding) as u64
     }
@@ -322,7 +328,33 @@ impl Writer {
             });
             self.has_deferred_chunk = defers;
         }
+        if let Some(last) = commit.last_mut().filter(|_| self.fills_page) {
+            self.fill_page(last);
+        }
         commit
+    }
+
+    /// Pads the `last` record of a commit, so that the next commit starts in another 4 KiB sector. A power cut can destroy the sector
+    /// that is being written, and no other replica could bring back what was acknowledged in it.
+    ///
+    /// A large chunk keeps its alignment instead. Its upload is acknowledged only by a later commit.
+    fn fill_page(&self, last: &mut PendingRecord) {
+        let Some(segment) = self
+            .segment
+            .as_ref()
+            .filter(|_| !starts_on_page(&last.item))
+        else {
+            return;
+        };
+        let (item, at) = (&last.item, &mut last.location);
+        let mut fields = item.entry.encode_fields();
+        // The record's end lies one payload behind the payload's start.
+        let shifted = at.position.offset + u64::from(at.payload_len);
+        align_payload(&mut fields, shifted, at.payload_len as usize, PAGE_BYTES);
+        if let Some(encoded) = encode(&segment.salt, &item.entry, &fields, last.order, &item.sums) {
+            at.meta_len = encoded.meta_len;
+            last.encoded = encoded;
+        }
     }
 
     /// Decides whether to write an item. Returns `Ok(false)` if the item would change nothing, and an error if it is refused.
@@ -467,17 +499,12 @@ impl Writer {
         if starts_on_page(&item) {
             align_payload(&mut fields, offset, item.second.len(), PAGE_BYTES);
         }
-        let Some(encoded) = encode(
-            &segment.salt,
-            &item.entry,
-            &fields,
-            LogOrder {
-                sequence,
-                is_copy,
-                synced,
-            },
-            &item.sums,
-        ) else {
+        let order = LogOrder {
+            sequence,
+            is_copy,
+            synced,
+        };
+        let Some(encoded) = encode(&segment.salt, &item.entry, &fields, order, &item.sums) else {
             return Err(item);
         };
 
@@ -493,7 +520,7 @@ impl Writer {
             },
             item,
             encoded,
-            sequence,
+            order,
         })
     }
 
@@ -552,7 +579,7 @@ impl Writer {
             let (item, at) = (&it.item, it.location.position);
             let payload = [&item.first[..], &item.second[..]];
             self.store
-                .encode_copy(&mut copies, &item.entry, it.sequence, at, payload);
+                .encode_copy(&mut copies, &item.entry, it.order.sequence, at, payload);
         }
 
         let applying = self.store.apply_gate.lock();
@@ -590,9 +617,9 @@ impl Writer {
             matches!(
                 prepared.item.origin,
                 RecordSource::Copied { .. } | RecordSource::Recovered { .. }
-            ) || prepared.sequence >= self.store.state.read().next_sequence,
+            ) || prepared.order.sequence >= self.store.state.read().next_sequence,
             "a new record reuses sequence number {}",
-            prepared.sequence
+            prepared.order.sequence
         );
 
         // Copy the row's state out of the network buffer. The index keeps the state for a long time, and a slice would keep the
@@ -606,7 +633,7 @@ impl Writer {
         });
         self.store.apply(&DurableRecord {
             entry: &prepared.item.entry,
-            sequence: prepared.sequence,
+            sequence: prepared.order.sequence,
             location: prepared.location,
             state: &state,
         })?;

@@ -1,4 +1,4 @@
-//! What a disk without another replica mends by itself: the catalog's rows, and flipped bits.
+//! What a disk without another replica mends by itself: the catalog's rows, flipped bits, and sectors that a power cut destroys.
 
 use crate::holes::in_layout;
 use crate::support::*;
@@ -226,7 +226,9 @@ fn any_flipped_bit_in_a_header_is_corrected_and_two_are_a_hole() {
     let at = place(&disk, 10);
     let name = LogReader::file_name(at.position.segment);
 
-    for offset in 0..64 + u64::from(at.meta_len) {
+    // Most of the header is padding, of which a sample will do.
+    let len = 64 + u64::from(at.meta_len);
+    for offset in (0..len).filter(|it| *it < 200 || it % 97 == 0 || it + 16 > len) {
         let disk = disk.copy_of_synced();
         let bit = u8::try_from(offset % 8).unwrap();
         assert!(disk.flip_bit(&name, at.position.offset + offset, bit));
@@ -255,5 +257,28 @@ fn a_flipped_bit_in_the_last_commit_does_not_pass_for_a_torn_write() {
         let bit = u8::try_from(offset % 8).unwrap();
         assert!(disk.flip_bit(&name, payload_at + offset, bit));
         assert_holds(&open(&disk, alone()).0, &key, 20);
+    }
+}
+
+/// A write that a power cut interrupts may destroy all 4 KiB of each sector that it touches.
+#[test]
+fn a_destroyed_sector_takes_no_earlier_commit_with_it() {
+    for count in 1..12 {
+        let disk = SimulatedDisk::new(1);
+        let engine = create(&disk, alone());
+        let keys = Vec::from_iter((0..=count).map(|it| (object(&format!("key-{it}")), 10 + it)));
+        for (key, time) in &keys {
+            write(&engine, row(key, *time, BODY_LEN)).unwrap();
+        }
+        let disk = disk.copy_of_synced();
+        let at = place(&disk, 10 + count).position;
+        let sector = at.offset / 4096 * 4096;
+        disk.spoil(&LogReader::file_name(at.segment), sector..sector + 4096);
+
+        let (engine, report) = open(&disk, alone());
+        assert_eq!(report.holes, []);
+        for (key, time) in &keys[..keys.len() - 1] {
+            assert_holds(&engine, key, *time);
+        }
     }
 }
