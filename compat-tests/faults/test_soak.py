@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from harness.made import made_bytes
+from soak.client import body_of
 from soak.disks import SECTOR_BYTES, SpinningDisk
 from soak.doctor import false_reports
 from soak.extraction import differences, unexplained_gaps
@@ -255,9 +255,10 @@ def extracted(tmp_path):
     """A key with a tiered version, a marker and a locked version, and the lines that `extract` owes for it."""
     key = Key("bucket", "key")
     locked = Version("new", "new", 9, id="3", etag='"e"', is_held=True, retained_until=5)
-    key.applied((Version("old", "old", 9, id="1", may_be_tiered=True, expires_at=10), Version(MARKER, id="2"), locked))
-    for name in ("old", "new"):
-        (tmp_path / name).write_bytes(made_bytes(name, 9))
+    tiered = Version("old", "old", 9, id="1", may_be_tiered=True, expires_at=10)
+    key.applied((tiered, Version(MARKER, id="2"), locked))
+    for version in tiered, locked:
+        (tmp_path / version.name).write_bytes(body_of(version))
     line = dict(bucket="bucket", key="key", is_latest=False, size=9, etag="e", legal_hold=None, retain_until_ms=None)
     lock = dict(legal_hold=True, retain_until_ms=5000)
     return key, [
