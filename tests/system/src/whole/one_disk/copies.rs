@@ -180,12 +180,18 @@ fn no_problem(problems: Vec<String>) -> Outcome {
 /// Lets compaction free all that it can.
 async fn compact(cluster: &Cluster) -> Outcome {
     let engine = engine_of(cluster)?;
+    // Hundreds of tiny segments may have to move. Compaction shares its own checkpoints between them.
+    let mut was_idle = true;
     loop {
         engine.want_room();
-        engine.checkpoint().await?;
-        if !engine.compact_once(u64::MAX).await?.has_more {
+        if was_idle {
+            engine.checkpoint().await?;
+        }
+        let has_more = engine.compact_once(u64::MAX).await?.has_more;
+        if was_idle && !has_more {
             return Ok(());
         }
+        was_idle = !has_more;
         sleep(Duration::from_millis(10)).await;
     }
 }
