@@ -16,7 +16,7 @@ use crate::node::NodeArgs;
 use crate::server::around;
 use crate::settings::absolute;
 use crate::start_advice::missing_store;
-use record::{FolderRecord, spare_state_folder};
+use record::{FolderRecord, claim_spare_state_folder, spare_state_folder};
 use ringfort_control::layout_store::look_at_layout;
 use ringfort_control::mirror::is_majority;
 use ringfort_storage_node::folders::says_new;
@@ -56,7 +56,7 @@ impl MissingFolders {
         let states = Vec::from_iter(
             state_folder(&folders)
                 .into_iter()
-                .chain(spare_state_folder(false)),
+                .chain(spare_state_folder()),
         );
         let found = probe::each(&folders, move |it| look_at(it, &states));
         let (mut away, mut refused) = (Vec::new(), Vec::new());
@@ -160,7 +160,7 @@ pub fn record(folders: &[PathBuf]) {
         let state = state
             .clone()
             .filter(is_safe)
-            .or_else(|| spare_state_folder(true));
+            .or_else(claim_spare_state_folder);
         let state = state.ok_or("there is no state folder")?;
         FolderRecord::write(&state, &around(folder), file_system, owner)
             .map_err(|it| it.to_string())

@@ -8,6 +8,7 @@ use crate::folder;
 use crate::server::{NESTED, around};
 use ringfort_control::file::{self, FileError, Secrecy};
 use rustix::fs::{Access, access};
+use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -88,21 +89,28 @@ pub(crate) fn state_folder(folders: &[PathBuf]) -> Option<PathBuf> {
     (state.is_absolute() && !folders.iter().any(is_inside)).then_some(state)
 }
 
-/// The second place for records. `None` if another user has taken its name, and could forge them. Blocks.
+fn spare_state_path() -> PathBuf {
+    PathBuf::from(format!("{SPARE_STATE}{}", geteuid().as_raw()))
+}
+
+/// The second place for records, if it exists. `None` also if another user has taken its name, and could forge them. Blocks.
+pub(super) fn spare_state_folder() -> Option<PathBuf> {
+    let spare = spare_state_path();
+    let found = spare.symlink_metadata().ok()?;
+    (found.is_dir() && found.uid() == geteuid().as_raw()).then_some(spare)
+}
+
+/// Creates the [`spare_state_folder`] if it is missing, and returns it. Blocks.
 #[allow(
     clippy::disallowed_methods,
     reason = "it opens a folder only to lock it"
 )]
-pub(super) fn spare_state_folder(creates: bool) -> Option<PathBuf> {
-    let uid = rustix::process::geteuid().as_raw();
-    let spare = PathBuf::from(format!("{SPARE_STATE}{uid}"));
-    if creates {
-        file::create_folder(&spare).ok()?;
-        // systemd's cleaner of old files spares a folder that is locked. The lock lasts as long as the process.
-        std::mem::forget(File::open(&spare).map(|it| (it.try_lock_shared(), it)));
-    }
-    let found = spare.symlink_metadata().ok()?;
-    (found.is_dir() && found.uid() == uid).then_some(spare)
+pub(super) fn claim_spare_state_folder() -> Option<PathBuf> {
+    file::create_folder(&spare_state_path()).ok()?;
+    let spare = spare_state_folder()?;
+    // systemd's cleaner of old files spares a folder that is locked. The lock lasts as long as the process.
+    std::mem::forget(File::open(&spare).map(|it| (it.try_lock_shared(), it)));
+    Some(spare)
 }
 
 /// A folder has a record under the path that names it, and one under the path that its links lead to: either may be missing later.
