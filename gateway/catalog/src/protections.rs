@@ -289,14 +289,14 @@ impl Catalog {
             }
             Ok(stored.conflict(given, self.region(), serves_s3))
         };
-        self.report_objection(&|| Box::pin(poll.get(self, compare())))
+        self.report_objection::<CatalogError>(&|| Box::pin(poll.get(self, compare())))
             .await;
     }
 
     /// Shows what `look` objects to as the error of the current job, where `doctor` finds it. Never returns.
-    pub async fn report_objection<'a>(
+    pub async fn report_objection<'a, E: std::fmt::Display>(
         &self,
-        look: &(dyn Fn() -> BoxFuture<'a, Result<Option<String>, CatalogError>> + Sync),
+        look: &(dyn Fn() -> BoxFuture<'a, Result<Option<String>, E>> + Sync),
     ) {
         let pulse = Pulse::new(self.coordinator.environment().now_ms());
         let mut changes = self.key_changes();

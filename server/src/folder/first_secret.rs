@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::input::text::unquote;
 use crate::secrets::{self, GivenKeys};
 use ringfort_catalog::audit::AuditEvent;
-use ringfort_catalog::{AccessKey, Catalog, KeyTerms, OfferedSecret};
+use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, OfferedSecret};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report::{self, STALE_SECRET_JOB};
@@ -237,7 +237,7 @@ async fn report_refused(catalog: Catalog, refused: OfferedSecret) {
             found => found?,
         };
         let is_stale = key.is_none_or(|it| it.secret != refused.secret);
-        Ok(is_stale.then(|| why.clone()))
+        Ok::<_, CatalogError>(is_stale.then(|| why.clone()))
     };
     catalog.report_objection(&|| Box::pin(look())).await;
 }

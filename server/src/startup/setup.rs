@@ -10,7 +10,6 @@ use crate::settings::gateway::GatewayFlags;
 use ringfort_access::people::People;
 use ringfort_admin_api::figures::quoted;
 use ringfort_admin_api::setup::{Remark, SetupAction, SetupReport};
-use ringfort_catalog::CatalogError;
 use ringfort_catalog::skip::MaybeDamage as _;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report::{self, STALE_SECRET_JOB};
@@ -18,6 +17,7 @@ use ringfort_setup::{Author, PlanOptions, SetupError, Store};
 use ringfort_site::Sites;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -107,7 +107,8 @@ fn report_refused(
         async move {
             loop {
                 let refused = refusals.borrow_and_update().clone();
-                let look = || objection(&store, &file, &refused);
+                let is_settled = AtomicBool::new(refused.is_empty());
+                let look = || objection(&store, &file, &refused, &is_settled);
                 tokio::select! {
                     biased;
                     Ok(()) = refusals.changed() => {}
@@ -118,19 +119,23 @@ fn report_refused(
     });
 }
 
+/// A plan reads the whole store. So `is_settled` is set once no `refused` field differs any more, and then no plan is made.
 #[boxed]
 async fn objection(
     store: &Store,
     file: &LoadedSetup,
     refused: &[Remark],
-) -> Result<Option<String>, CatalogError> {
-    if refused.is_empty() {
+    is_settled: &AtomicBool,
+) -> Result<Option<String>, SetupError> {
+    if is_settled.load(Ordering::Relaxed) {
         return Ok(None);
     }
-    let plan = store.plan(file.setup(), plan_options()).await;
-    let plan = plan.map_err(|it| CatalogError::Invalid(it.to_string()))?;
+    let plan = store.plan(file.setup(), plan_options()).await?;
     let fields = match &plan.changed_among(refused)[..] {
-        [] => return Ok(None),
+        [] => {
+            is_settled.store(true, Ordering::Relaxed);
+            return Ok(None);
+        }
         [only] => only.message.clone(),
         [first, more @ ..] => format!("{} and {} more", first.message, more.len()),
     };

@@ -10,6 +10,7 @@ use ringfort_admin_api::setup::{Remark, SetupAction};
 use ringfort_catalog::OfferedSecret;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 
 /// The values that a set-up gives to fields, by item and field.
 pub(crate) type Declarations = BTreeMap<Item, BTreeMap<String, Declaration>>;
@@ -36,7 +37,7 @@ impl Draft<'_> {
                     (item.path().join("/"), format!("{field} {value}"), false)
                 }
                 _ => {
-                    let risks = self.risks(item, changed.map_or_default(std::slice::from_ref));
+                    let risks = changed.map_or_default(|it| self.risks(item, slice::from_ref(it)));
                     let declared = format!("{field} {value}");
                     (item.path().join("/"), declared, !risks.is_empty())
                 }
