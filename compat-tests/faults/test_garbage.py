@@ -56,6 +56,8 @@ def living(collecting):
         etag = s3.upload_part(Bucket=bucket, Key="multi", UploadId=upload, PartNumber=number, Body=part)["ETag"]
         etags.append({"PartNumber": number, "ETag": etag})
     s3.complete_multipart_upload(Bucket=bucket, Key="multi", UploadId=upload, MultipartUpload={"Parts": etags})
+    # This record adds a row.
+    wait_until(lambda: collecting.admin("key", "show", collecting.keys.access_key)["last_used_ms"], "the key's last use", 60, 1)
     assert settled(collecting)[1] == LIVING_CHUNKS
     return bucket, bodies
 

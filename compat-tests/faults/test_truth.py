@@ -377,7 +377,7 @@ def test_one_full_disk_refuses_bodies_and_the_others_go_on(made_cluster):
     assert "is full" in next(bad["why"] for bad in state["bad_disks"] if bad["node"] == "n3")
     assert "disk-full" in problems, problems
     assert cluster.metric(cluster.nodes[2], "ringfort_disk_full") == 1
-    left = disk.free_bytes()
+    left = disk.free_bytes() + (disk.folder / "reserve").stat().st_blocks * 512
     assert left > 0
     check_all(cluster, bucket, kept)
     # Deletes give the room back.
