@@ -21,6 +21,12 @@ pub use trust::Trust;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use std::sync::Arc;
 
+/// Call this before using a library that asks rustls for the process-wide provider. Two are linked in, so rustls would panic.
+pub fn install_default_provider() {
+    // This only fails if a default has been installed already.
+    let _ = aws_lc_rs::default_provider().install_default();
+}
+
 /// No process-wide default is read or set.
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = aws_lc_rs::default_provider();

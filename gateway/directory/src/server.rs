@@ -307,7 +307,10 @@ impl Server {
                 "ldaps",
                 settings.set_config(Arc::new(trust.client_config())),
             ),
-            Tls::Unverified => ("ldaps", settings.set_no_tls_verify(true)),
+            Tls::Unverified => {
+                ringfort_tls::install_default_provider();
+                ("ldaps", settings.set_no_tls_verify(true))
+            }
             Tls::Off => ("ldap", settings),
         };
         if scheme == "ldaps" && !is_ldaps {

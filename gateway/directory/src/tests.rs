@@ -394,6 +394,28 @@ async fn no_password_is_sent_if_starttls_is_refused() {
     assert!(binds.lock().is_empty());
 }
 
+/// Only in this mode does the library set up TLS by itself.
+#[tokio::test]
+async fn unverified_tls_begins_a_handshake() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = ServerConfig {
+        host: "127.0.0.1".to_owned(),
+        port: listener.local_addr().unwrap().port(),
+        is_ldaps: true,
+        tls: Tls::Unverified,
+        account: None,
+    };
+    let users = Search {
+        bases: vec!["ou=people".to_owned()],
+        filter: UserFilter::parse("(uid=%s)").unwrap(),
+    };
+    let directory = LdapDirectory::new(server, users, None, Environment::os());
+    let first_byte = async { listener.accept().await.unwrap().0.read_u8().await.ok() };
+    let (_, first_byte) = tokio::join!(directory.authenticate("ann", PASSWORD, None), first_byte);
+    const HANDSHAKE_RECORD: u8 = 22;
+    assert_eq!(first_byte, Some(HANDSHAKE_RECORD));
+}
+
 #[tokio::test]
 async fn a_malformed_reply_is_an_error() {
     /// ldap3 panics when it reads this paging control, which has no value.

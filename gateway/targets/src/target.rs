@@ -40,9 +40,7 @@ pub struct Target {
 impl Target {
     /// A client that has not connected yet. Only a webhook uses `http`.
     pub fn new(config: TargetConfig, http: Arc<dyn HttpClient>) -> Self {
-        // With a second provider linked in, a library that asks rustls for its default would panic without this.
-        // The call only fails if a default has been installed already.
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        ringfort_tls::install_default_provider();
         let (publisher, share): (Box<dyn Publisher>, _) = match config {
             TargetConfig::Webhook(config) => (Box::new(Webhook { config, http }), WEBHOOK_SHARE),
             TargetConfig::Kafka(config) => (Box::new(Producer::new(config)), BROKER_SHARE),
