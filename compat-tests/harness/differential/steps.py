@@ -87,9 +87,9 @@ def give_up_erased(scene: Scene) -> None:
         if not works(scene.s3.head_object, **at, **secret_for(key)):
             scene.follower.cli(f"damage accept --bucket {bucket} --key {shlex.quote(key)} --version-id {version}")
             scene.follower.cli(f"replication unsent {bucket} --erased --locks --discard")
-            # A compliance retention may keep it.
-            if not run(scene, scene.follower, f"replication unsent {bucket} --erased --fetch {scene.fresh('saved')} --discard"):
-                scene.given_up.append(at)
+            run(scene, scene.follower, f"replication unsent {bucket} --erased --fetch {scene.fresh('saved')} --discard")
+            # It stays if a compliance retention keeps it, or if the leader never had it.
+            scene.given_up.append(at)
 
 
 def mend(scene: Scene, why: str) -> None:
