@@ -12,10 +12,10 @@ from harness.names import fresh_name
 from harness.slow import SlowSyncs
 
 MIB = 1 << 20
-SOURCE_MIB = 72
-# A chunk has 4 MiB, and two are on their way at once: nine syncs, one after the other. Two syncs have to fit into the 5 s that a
-# gateway waits for a node.
-SYNC_SECONDS = 1.5
+SOURCE_MIB = 128
+# A chunk has 4 MiB, and two are on their way at once: 16 syncs, one after the other. A chunk can queue behind a commit of the catalog,
+# which takes two. All must fit into the 5 s that a gateway waits for a node.
+SYNC_SECONDS = 0.8
 # Less than the copy takes, and twice what a gateway is silent for.
 READ_TIMEOUT_SECONDS = 10
 pytestmark = pytest.mark.timeout(600)
