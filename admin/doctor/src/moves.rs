@@ -64,6 +64,7 @@ impl MoveGoal<'_> {
             Self::outdated,
             Self::undone,
             Self::unmoved,
+            Self::closed,
             Self::stranded,
             Self::incomplete,
             Self::not_emptied,
@@ -161,6 +162,18 @@ impl MoveGoal<'_> {
                 );
                 blocked(why, left, STALL_PATIENCE)
             }
+        })
+    }
+
+    /// A plan moves nothing to a disk that takes no writes, as a new one does until the control set has confirmed it.
+    fn closed(&self, _: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
+        let adds = self.has(|it| matches!(it, WantedChange::Use { .. }));
+        status.disks().find_map(|(node, disk)| {
+            let is_due = disk.partitions == 0 && disk.weight_bytes > 0 && !is_out(node, disk);
+            let cause = disk.writes_closed.as_ref().filter(|_| adds && is_due)?;
+            let (id, name) = (disk.short_id(), &node.name);
+            let why = format!("disk {id} of {name} takes no partitions: {cause}");
+            Some(blocked(why, 0, OBSTACLE_PATIENCE))
         })
     }
 

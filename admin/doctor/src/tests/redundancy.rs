@@ -156,6 +156,20 @@ fn a_drain_is_done_only_when_the_disk_holds_nothing() {
 }
 
 #[test]
+fn a_wait_outlasts_a_new_disk_that_takes_no_writes_yet() {
+    let add = |status: &mut ClusterStatus| {
+        let mut new = node(4);
+        let disk = &mut new.disks[0];
+        (disk.partitions, disk.writes_closed) = (0, Some("unconfirmed".to_owned()));
+        status.nodes.push(new);
+    };
+    let what = "n4".to_owned();
+    let why = why_not(&[WantedChange::Use { what }], add);
+    assert!(why.ends_with("of n4 takes no partitions: unconfirmed"));
+    assert_eq!(why_not(&[WantedChange::Level { to: 4 }], add), "");
+}
+
+#[test]
 fn a_wait_without_a_change_needs_every_replica() {
     let stop = |status: &mut ClusterStatus| {
         die(status, 2, "down");
