@@ -208,9 +208,11 @@ def test_keys_follow_the_servers_own_answer(directory, site, tmp_path):
             judged = Store(tmp_path, more=flags)
             stack.callback(judged.process.kill)
             pair(leader, judged.start())
-            settle(leader)
         for person, key in keys.items():
             wait_for(judged, key, DENIED if person.way.starts_in else WORKS, f"before {person.way.name}")
+        # Before the keys work, the follower's first check of a person could conflict with their copy, and fail the command.
+        if site != "single":
+            settle(leader)
         if site == "orphan":
             leader.process.kill()
 
