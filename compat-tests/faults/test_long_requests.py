@@ -43,7 +43,7 @@ def test_a_client_that_waits_less_than_a_copy_takes_is_kept_waiting(cluster):
     patient.create_bucket(Bucket=bucket)
     # The copies do not get SSE-KMS, so they cannot link, and take long.
     patient.put_object(Bucket=bucket, Key="source", Body=body, ServerSideEncryption="aws:kms")
-    upload = patient.create_multipart_upload(Bucket=bucket, Key="parts")["UploadId"]
+    upload = patient.create_multipart_upload(Bucket=bucket, Key="parts", ServerSideEncryption="AES256")["UploadId"]
     # An upload's first part stores its data key while it can still be refused, and so may be silent for 20 s.
     patient.upload_part(Bucket=bucket, Key="parts", UploadId=upload, PartNumber=1, Body=b"replaced")
     source = {"Bucket": bucket, "Key": "source"}
