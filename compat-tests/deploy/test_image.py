@@ -96,7 +96,8 @@ def test_a_hidden_certificate_does_not_turn_tls_off(engine):
     new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=s3.test"
     engine.run(f"install -d -m 700 /srv/certs; {new} -keyout /srv/certs/private.key -out /srv/certs/public.crt")
     engine.start("server /data", "-v /srv/certs:/root/.minio/certs")
-    engine.wait_for_log("/root/.minio/certs/public.crt: Permission denied")
+    engine.wait_for_log("staying root, because user 10001 cannot read /root/.minio/certs")
+    engine.wait_for_log("S3 endpoint   https://")
 
 
 def test_the_minimal_image_has_stand_ins_for_a_shell(engine):

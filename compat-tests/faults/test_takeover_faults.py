@@ -12,6 +12,7 @@ import pytest
 from harness.clients import error_of
 from harness.minio_answers import ANONYMOUS, assert_answers, unpack
 from harness.minio_volume import Volume, consent
+from harness.process import wait_until
 from harness.slow import SmallDisk
 from harness.tripwire import CREATED, DELETED, OPENED, STOPPED, WRITTEN, run_until
 
@@ -174,6 +175,10 @@ def test_a_full_disk_is_refused_until_there_is_room(tmp_path, step):
                     file = ballast.enter_context(tempfile.TemporaryFile(dir=drive))
                     os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(drive).free)
                 process.send(signal.SIGCONT)
-                code, log = volume.wait_refused()
-                assert code != 0 and re.search("room|full|space", log.splitlines()[-1].replace(str(tmp_path), "")), log
+                if step == "opening":
+                    # Everything is copied, and the disks' reserve has room for the identities.
+                    wait_until(volume.is_serving, "a list of buckets", 60)
+                else:
+                    code, log = volume.wait_refused()
+                    assert code != 0 and re.search("room|full|space", log.splitlines()[-1].replace(str(tmp_path), "")), log
             assert_complete(volume)
