@@ -111,11 +111,6 @@ SET_UPS = {
     "tf-provider": SetUp("server --console-address :9001 '/data{0...3}'", health=MC_READY, env={"MINIO_CI_CD": "1"}, needs_consent=True),
     "velero": SetUp("server /storage --config-dir=/config", "-v /srv/data:/storage", host="mkdir -m 777 /srv/data", has_old_variables=True),
 }  # fmt: skip
-# These run `mc` in the server's image, with a command that the stand-in lacks.
-WITH_MC_INSIDE = {
-    "docs-ci": (HOST_FOLDER, f"{CREATE} && mc version enable it/files", ROOT),
-    "wundergraph": ("", f"{ADD_USER} && {SHOW_USER} && {PUBLISH}", APP),
-}
 
 
 def beside(engine, tmp_path, script, port=9000, key=ROOT):
@@ -269,20 +264,19 @@ def test_a_key_that_only_root_can_read_keeps_a_new_store_root(engine):
 def test_the_stand_in_sets_up_the_server_of_its_container(engine, tmp_path):
     engine.start(WITH_CONSOLE, "", **root_key())
     engine.wait_until_ready()
-    engine.run(f"docker exec store sh -ec {shlex.quote(f'{ALIAS}; {ADD_USER}; {PUBLISH}')}")
+    engine.run(f"docker exec store sh -ec {shlex.quote(f'{ALIAS}; {ADD_USER}; {PUBLISH}; mc version enable it/files')}")
     put_and_get(engine, tmp_path, key=APP)
 
 
-@pytest.mark.parametrize("name", WITH_MC_INSIDE)
-def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path, name):
-    options, script, key = WITH_MC_INSIDE[name]
+def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path):
+    """WunderGraph runs `mc` in the server's image, with a command that the stand-in lacks."""
+    script = f"{ADD_USER} && {SHOW_USER} && {PUBLISH}"
     inside = f"docker exec store sh -ec {shlex.quote(f'{ALIAS}; {script}')}"
-    engine.start(WITH_CONSOLE, options, **root_key())
+    engine.start(WITH_CONSOLE, "", **root_key())
     engine.wait_until_ready()
     refused = engine.run(inside, check=False)
     # After a refusal within an && list, the shell goes on, and a later command fails with its own code.
-    code = 1 if name == "wundergraph" else 2
-    assert refused.returncode == code and "/usr/local/bin/mc" in refused.stderr, refused
+    assert refused.returncode == 1 and "/usr/local/bin/mc" in refused.stderr, refused
     engine.clear()
 
     if is_dynamic(program("mc")) and not is_dynamic(os.environ["RINGFORT_BIN"]):
@@ -290,7 +284,7 @@ def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path, name):
     with open(program("mc"), "rb") as real, open(engine.folder / "data/srv/mc", "wb") as copy:
         copy.write(real.read())
     engine.run("chmod 755 /srv/mc")
-    engine.start(WITH_CONSOLE, f"{options} -v /srv/mc:/usr/local/bin/mc", **root_key())
+    engine.start(WITH_CONSOLE, "-v /srv/mc:/usr/local/bin/mc", **root_key())
     engine.wait_until_ready()
     engine.run(inside)
-    put_and_get(engine, tmp_path, key=key)
+    put_and_get(engine, tmp_path, key=APP)

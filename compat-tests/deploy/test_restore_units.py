@@ -14,10 +14,11 @@ NODES = (1, 2, 3)
 # Gives a script the folders of one node, as if it had a machine of its own.
 ON_NODE = """
 unshare --mount bash -euc '
-  for place in /var/lib/ringfort /var/lib/ringfort-state /etc/ringfort /run; do
+  for place in /var/lib/ringfort /var/lib/ringfort-state /var/tmp /etc/ringfort /run; do
     mkdir -p $place /srv/$HOSTNAME$place
     mount --bind /srv/$HOSTNAME$place $place
   done
+  chmod 1777 /var/tmp
   eval "$SCRIPT"
 '
 """
