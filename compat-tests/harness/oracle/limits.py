@@ -112,8 +112,8 @@ def explain(case: Case, report: Sequence[str]) -> str | None:
         return "a key that is left out"
     for name, number, statement in case.deciding():
         # If `mc` sets a key's policy, the log names the key's owner.
-        words = case.caller.name.split()
-        label = f"(?:{name}|a service account of {re.escape(words[-1])})" if name == words[0] else name
+        parts = case.caller.name.split()
+        label = f"(?:{name}|a service account of {re.escape(parts[-1])})" if name == parts[0] else name
         pattern = re.compile(rf"\b{label}\b.*statement {number}: (.*)(allows less|denies more)")
         for reason in (found[1] for found in map(pattern.search, report) if found):
             if (named := words_for(reason, statement, case.caller)) and named in REFERENCE:
