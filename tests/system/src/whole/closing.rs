@@ -145,6 +145,9 @@ impl<'a> Closing<'a> {
             if settings.faults.contains(&Fault::ScatteredDamage) {
                 self.cluster.world.trace.begin("damage");
                 report.faults.insert(Fault::ScatteredDamage, 1);
+                // A restore has added buckets, to which a recovery may bring deleted keys back.
+                let buckets = self.buckets().await?.into_keys().collect();
+                inventory = Inventory::new(self.clients, buckets);
                 let survived =
                     scattered::check(self.cluster, self.clients, &mut inventory, served, report);
                 let survived = Box::pin(survived).await.map_err(|it| it.to_string());

@@ -230,7 +230,9 @@ impl<'a> Mover<'a> {
         parts: &[Range<usize>],
     ) -> Result<Vec<String>, String> {
         // An unencrypted upload with bytes of its own refuses an encrypted source.
-        let may_mix = object.encryption.is_some() || !self.run.settings.has(Feature::Encryption);
+        let settings = self.run.settings;
+        let encrypts = settings.has(Feature::Encryption) || settings.has_rewriters();
+        let may_mix = object.encryption.is_some() || !encrypts;
         let mut sending = Vec::new();
         for (number, range) in (1..).zip(parts.iter().cloned()) {
             let copier = self.copier();

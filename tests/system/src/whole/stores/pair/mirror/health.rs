@@ -37,6 +37,8 @@ impl Mirror<'_> {
         }
         let after = ailments::probe_upload(self.leader().main()).await;
         self.require(ailment.promise(), after.clone().map(drop))?;
+        // If compaction has freed a little, the switch was not refused, and nobody has made room yet.
+        ailments::make_room(self.run.cluster, &self.ends[1]).await?;
         if let Some((before, after)) = before.zip(after?) {
             let why = format!("an upload got {before}, and now gets {after}");
             self.require(
