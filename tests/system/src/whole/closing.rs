@@ -109,8 +109,7 @@ impl<'a> Closing<'a> {
         settings: &Settings,
         report: &mut Report,
     ) -> Result<(), String> {
-        let buckets = self.buckets().await?.into_keys().collect();
-        let mut inventory = Inventory::new(self.clients, buckets);
+        let mut inventory = self.inventory().await?;
         inventory.remove_lifecycle_rules().await?;
         // A restart empties the caches, which could spare collection its searches.
         self.cluster.restart_with_clocks(0)?;
@@ -146,8 +145,7 @@ impl<'a> Closing<'a> {
                 self.cluster.world.trace.begin("damage");
                 report.faults.insert(Fault::ScatteredDamage, 1);
                 // A restore has added buckets, to which a recovery may bring deleted keys back.
-                let buckets = self.buckets().await?.into_keys().collect();
-                inventory = Inventory::new(self.clients, buckets);
+                inventory = self.inventory().await?;
                 let survived =
                     scattered::check(self.cluster, self.clients, &mut inventory, served, report);
                 let survived = Box::pin(survived).await.map_err(|it| it.to_string());
@@ -160,6 +158,12 @@ impl<'a> Closing<'a> {
         let freed = self.delete_all(&mut inventory).await;
         report.check(Promise::SpaceReturns, freed);
         Ok(())
+    }
+
+    /// A client for all buckets that exist now.
+    async fn inventory(&self) -> Result<Inventory, String> {
+        let buckets = self.buckets().await?.into_keys().collect();
+        Ok(Inventory::new(self.clients, buckets))
     }
 
     fn can_restore(&self) -> bool {
