@@ -165,7 +165,7 @@ impl MoveGoal<'_> {
         })
     }
 
-    /// A plan moves nothing to a disk that takes no writes, as a new one does until the control set has confirmed it.
+    /// A plan moves nothing to a disk that has failed or hangs, so an empty plan does not show that a new disk is in use.
     fn closed(&self, _: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
         let adds = self.has(|it| matches!(it, WantedChange::Use { .. }));
         status.disks().find_map(|(node, disk)| {

@@ -23,7 +23,8 @@ use ringfort_ring::readmit::{is_pending, returning};
 use ringfort_ring::space::{DiskReport, Space};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
-    NodeHealthRequest, NodeStatusReply, PartitionSizesRequest, disk_reports,
+    DiskFault, ListProcessesRequest, NodeHealthRequest, NodeStatusReply, PartitionSizesRequest,
+    disk_reports,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -268,7 +269,7 @@ fn present_put_out(
 }
 
 /// The room on the disks of the nodes that answer, and what they hold. A plan assumes that other nodes, and disks that are
-/// still being opened, will have room.
+/// still being opened, will have room. It also assumes that the control set will confirm each disk that waits for that.
 async fn survey_disks(
     coordinator: &Coordinator,
     layout: &Layout,
@@ -278,11 +279,17 @@ async fn survey_disks(
     let asked = answered.map(|status| async move {
         let node = status.node;
         let health = coordinator.ask_node(node, NodeHealthRequest {}).await;
-        let sizes = coordinator
-            .ask_node(node, PartitionSizesRequest {})
-            .await
-            .ok();
-        Some(disk_reports(layout, status, &health.ok()?, sizes.as_ref()))
+        let sizes = coordinator.ask_node(node, PartitionSizesRequest {}).await;
+        let mut status = status.clone();
+        if let Ok(mut process) = coordinator.ask_node(node, ListProcessesRequest {}).await {
+            process.faults.retain(|it| it.1 != DiskFault::Unconfirmed);
+            let is_sound = |id| process.faults.iter().all(|it| it.0 != id);
+            for disk in &mut status.disks {
+                disk.writes_closed.take_if(|_| is_sound(disk.id));
+            }
+        }
+        let (health, sizes) = (health.ok()?, sizes.ok());
+        Some(disk_reports(layout, &status, &health, sizes.as_ref()))
     });
     let answers = futures_util::future::join_all(asked).await;
     let disks = answers.into_iter().flatten().flatten();

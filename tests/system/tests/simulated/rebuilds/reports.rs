@@ -8,7 +8,7 @@ use ringfort_doctor::moves::{MoveGoal, MoveVerdict};
 use ringfort_engine::disk::Disk as _;
 use ringfort_ring::piece::Piece;
 use ringfort_tests::whole::calm::{on_cluster, on_cluster_with, on_coded_cluster};
-use ringfort_tests::whole::settings::Settings;
+use ringfort_tests::whole::settings::{DISK_BYTES, Settings};
 use ringfort_types::id::{ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
@@ -254,5 +254,45 @@ fn a_layout_change_stops_if_the_loss_has_grown_since_its_plan() {
         cluster.machines[1].lock().crash(true);
         let why = admin.call(PostLayoutChange { body }).await.unwrap_err();
         assert!(why.to_string().contains("unreadable instead of 0"), "{why}");
+    });
+}
+
+#[test]
+fn a_plan_counts_on_an_unconfirmed_disk_but_not_on_a_failed_one() {
+    let settings = Settings {
+        nodes: 4,
+        ..Settings::calm()
+    };
+    on_cluster_with(1, settings, async |cluster| {
+        let mut store = Store::new(&cluster, 8).await;
+        let body = ChangeRequest {
+            changes: vec![WantedChange::Weight {
+                disk: store.engine(3).disk_id().to_string(),
+                bytes: 3 * DISK_BYTES,
+            }],
+            ..ChangeRequest::default()
+        };
+        let moved = async || {
+            let request = PostLayoutPlan { body: body.clone() };
+            cluster.admin(0).call(request).await.unwrap().replicas
+        };
+        let has_closed = |it: &ClusterStatus| it.disks().any(|it| it.1.writes_closed.is_some());
+        let expected = moved().await;
+        assert!(expected > 0);
+
+        cluster.world.network.lose_answers("ClaimDisks");
+        cluster.machines[3].lock().crash(false);
+        cluster.machines[3].lock().start().unwrap();
+        store.until_status("the disk waits", has_closed).await;
+        assert_eq!(moved().await, expected);
+        assert!(has_closed(&store.status().await));
+
+        cluster.world.network.mend();
+        store.until_status("it serves", |it| !has_closed(it)).await;
+        cluster.machines[3].lock().disk.platter.fail_syncs("");
+        while store.engine(3).takes_writes() {
+            store.put(1).await;
+        }
+        assert_eq!(moved().await, 0);
     });
 }
