@@ -26,6 +26,8 @@ pub(super) const ROTTING_BYTES: usize = 140_000;
 const HEAD_BYTES: u64 = 64;
 /// A process that has restarted has recorded its settings by then, and a node has measured its free space.
 const NOTICED_WITHIN: Duration = Duration::from_secs(5);
+/// A disk that hangs or has failed may never notice that it is full.
+const FILLS_MAX: usize = 10;
 const CORS_ORIGIN: &str = "cors-origin";
 const ORIGIN: &str = "https://app.test";
 /// The flags that sites differ in, with their values. The first is the default.
@@ -146,12 +148,22 @@ pub(super) async fn check_body(
     }
 }
 
-/// Another program takes all the room on every disk.
+/// Another program takes all the room on every disk, and then what compaction frees.
 pub(super) async fn fill(first: &Cluster, end: &End) -> Result<(), String> {
     end.is_filled.set(true);
-    end.of_cluster(first, |it| it.leave_free(0))?;
-    sleep(NOTICED_WITHIN).await;
+    for _ in 0..FILLS_MAX {
+        end.of_cluster(first, |it| it.leave_free(0))?;
+        sleep(NOTICED_WITHIN).await;
+        if end.of_cluster(first, is_full)? {
+            break;
+        }
+    }
     Ok(())
+}
+
+fn is_full(cluster: &Cluster) -> bool {
+    let mut all = (cluster.bays().into_iter()).filter_map(|bay| cluster.engine_in(bay));
+    all.all(|it| it.is_full())
 }
 
 /// Undoes [`fill`]. A disk that a seed's fault has filled stays full until that fault ends.
