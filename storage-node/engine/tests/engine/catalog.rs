@@ -141,8 +141,12 @@ fn a_stale_copy_revives_nothing() {
                 write(&engine, Mutation::DropRow { key, ballot }).unwrap();
             }
             if stage > 1 {
-                now(engine.leave_segments(&Vec::from_iter(0..=engine.newest_segment()))).unwrap();
-                while now(engine.compact_once(1 << 20)).unwrap().has_more {}
+                // The first pass copies the removal, which would outweigh the stale copy.
+                for _ in 0..2 {
+                    let all = Vec::from_iter(0..=engine.newest_segment());
+                    now(engine.leave_segments(&all)).unwrap();
+                    while now(engine.compact_once(1 << 20)).unwrap().has_more {}
+                }
                 assert_eq!(find(&disk, &pattern(11, BODY_LEN)), []);
             }
             write(&engine, row(&other, 30, BODY_LEN)).unwrap();

@@ -164,12 +164,17 @@ fn a_stopped_copy_that_lacks_its_last_write_is_not_whole() {
 
 #[test]
 fn an_inventory_that_is_newer_than_the_segments_sets_none_aside() {
-    let (disk, engine) = with_inventory();
-    let copy = disk.copy_of_synced();
-    remove_and_forget(&disk, &engine);
-    update_some(&copy, &disk, |it| INVENTORY_NAMES.contains(&it));
-    assert!(!restore(&copy, AUTO).unwrap().is_empty());
-    assert_eq!(first_values(&open(&copy).unwrap()), ROWS);
+    // An early anchor protects the segments by itself.
+    for is_anchor_late in [false, true] {
+        let (disk, engine) = with_inventory();
+        let copy = disk.copy_of_synced();
+        remove_and_forget(&disk, &engine);
+        update_some(&copy, &disk, |it| {
+            INVENTORY_NAMES.contains(&it) || (is_anchor_late && it == ANCHOR_NAME)
+        });
+        assert!(!restore(&copy, AUTO).unwrap().is_empty());
+        assert_eq!(first_values(&open(&copy).unwrap()), ROWS);
+    }
 }
 
 #[test]
