@@ -23,6 +23,7 @@ pub use checker::Checker;
 pub use unserved::Unserved;
 
 use super::fault::Fault;
+use super::feature::Feature;
 use super::length::Ending;
 use super::part::{Part, Run, Step};
 use super::run::Report;
@@ -30,7 +31,7 @@ use super::settings::Settings;
 use crate::random::{Random, mix};
 use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
-use checker::{has_false_alarm, summary};
+use checker::{has_false_alarm_besides, summary};
 pub(super) use lost_key::KEY_FILE_KEYS;
 use lost_key::KeyFile;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
@@ -177,7 +178,10 @@ async fn judge(
     if has_faults(settings) {
         return Ok(());
     }
-    let checked = checker.check_twice(report, has_false_alarm).await;
+    // The owner lets the main bucket reach its quota now and then.
+    let real = settings.has(Feature::Quotas).then_some("quota-exceeded");
+    let is_wrong = |it: &Diagnosis| has_false_alarm_besides(it, real);
+    let checked = checker.check_twice(report, is_wrong).await;
     checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
     Ok(())
 }

@@ -269,9 +269,15 @@ impl<'a> Checker<'a> {
 
 /// Whether the report of a store without any fault has a problem that it should not have.
 pub(super) fn has_false_alarm(report: &Diagnosis) -> bool {
+    has_false_alarm_besides(report, None)
+}
+
+/// The same while the run causes the problem with the code `real`.
+pub(super) fn has_false_alarm_besides(report: &Diagnosis, real: Option<&str>) -> bool {
     let mut problems = report.findings.iter().filter(|it| it.is_problem);
     // The consumers of a run's feeds fail on purpose.
-    problems.any(|it| ![KEY_NOT_EXPORTED, "feed-failing"].contains(&it.code.as_str()))
+    let expected = [Some(KEY_NOT_EXPORTED), Some("feed-failing"), real];
+    problems.any(|it| !expected.contains(&Some(&it.code)))
 }
 
 fn is_confirmed(claim: &Claim) -> bool {
