@@ -291,6 +291,11 @@ impl Cluster {
         self.machines[bay.machine].lock().engine_at(bay.slot)
     }
 
+    /// The engines of all disks that are open.
+    pub(super) fn engines(&self) -> impl Iterator<Item = Engine> {
+        self.bays().into_iter().filter_map(|it| self.engine_in(it))
+    }
+
     /// The id of a disk, whatever its faults, unless it is still empty.
     pub(super) fn id_in(&self, bay: Bay) -> Option<DiskId> {
         Engine::id_in(&self.disk_in(bay).platter.copy_of_synced())

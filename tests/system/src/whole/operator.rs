@@ -94,11 +94,7 @@ pub(super) async fn undo_changes(cluster: &Cluster) {
     if layout.replicas != cluster.replicas {
         changes.push(LayoutChange::SetReplicas(cluster.replicas));
     }
-    for engine in cluster
-        .bays()
-        .into_iter()
-        .filter_map(|it| cluster.engine_in(it))
-    {
+    for engine in cluster.engines() {
         if let Some((_, entry)) = layout.disk(engine.disk_id())
             && entry.standing == DiskStanding::In
             && entry.capacity_bytes != entry.size_bytes

@@ -79,12 +79,7 @@ async fn look_after_disks(cluster: &Cluster, operator: &mut Obedient<'_>) -> Res
 /// Fails unless the disks in the machines are those in service, and take writes.
 fn check_disks(cluster: &Cluster) -> Result<(), String> {
     let layout = cluster.layout().ok_or("there is no layout")?;
-    let engines = Vec::from_iter(
-        cluster
-            .bays()
-            .into_iter()
-            .filter_map(|it| cluster.engine_in(it)),
-    );
+    let engines = Vec::from_iter(cluster.engines());
     for disk in &layout.disks {
         let engine = engines.iter().find(|it| it.disk_id() == disk.id);
         if engine.is_some() != (disk.standing == DiskStanding::In) {

@@ -75,12 +75,7 @@ async fn strike_and_compare(owner: &mut Owner<'_>, fault: Fault, report: &mut Re
     sleep(Duration::from_secs(1)).await;
     // Stands in for the checkpoint that a real disk writes by itself after some idle seconds.
     let is_indexed = owner.random.chance(600);
-    for engine in cluster
-        .bays()
-        .into_iter()
-        .filter(|_| is_indexed)
-        .filter_map(|it| cluster.engine_in(it))
-    {
+    for engine in cluster.engines().filter(|_| is_indexed) {
         engine.checkpoint().await?;
     }
     let bay = bay_of_catalog(cluster).ok_or("no disk has the catalog")?;

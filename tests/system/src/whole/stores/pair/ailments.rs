@@ -154,16 +154,11 @@ pub(super) async fn fill(first: &Cluster, end: &End) -> Result<(), String> {
     for _ in 0..FILLS_MAX {
         end.of_cluster(first, |it| it.leave_free(0))?;
         sleep(NOTICED_WITHIN).await;
-        if end.of_cluster(first, is_full)? {
+        if end.of_cluster(first, |it| it.engines().all(|it| it.is_full()))? {
             break;
         }
     }
     Ok(())
-}
-
-fn is_full(cluster: &Cluster) -> bool {
-    let mut all = (cluster.bays().into_iter()).filter_map(|bay| cluster.engine_in(bay));
-    all.all(|it| it.is_full())
 }
 
 /// Undoes [`fill`]. A disk that a seed's fault has filled stays full until that fault ends.
