@@ -177,6 +177,10 @@ impl MachineDisk {
     pub fn lie(&self) {
         self.lies.store(true, Ordering::Relaxed);
     }
+
+    pub(super) fn lies(&self) -> bool {
+        self.lies.load(Ordering::Relaxed)
+    }
 }
 
 const RESERVE_FILE: &str = "reserve";
@@ -305,6 +309,9 @@ impl Disk for Watched {
 
     fn sync_directory(&self) -> io::Result<()> {
         self.note("sync folder", "", [0; 2]);
+        if self.disk.lies() {
+            return Ok(());
+        }
         self.folder()?.sync_directory()
     }
 
@@ -376,7 +383,7 @@ impl DiskFile for WatchedFile {
 
     fn sync(&self) -> io::Result<()> {
         self.disk.note("sync", &self.name, [0; 2]);
-        if self.disk.disk.lies.load(Ordering::Relaxed) {
+        if self.disk.disk.lies() {
             return Ok(());
         }
         self.connected()?.sync()

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// A lie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// Syncs of all disks but one do nothing, and say that they did.
+    /// Syncs of all machines but one do nothing, and say that they did. A power cut takes all that they left unsynced.
     SyncsThatLie,
     /// Some Accepts are acknowledged on the way, and never delivered.
     AcceptsNotDelivered,

@@ -421,6 +421,11 @@ impl Machine {
         if let Some(running) = self.running.take() {
             running.process.kill();
         }
+        // A node notices a loss that leaves holes, and stops voting. So a lie reaches clients only if all of it is lost.
+        let is_erased = with_power && self.disks().any(MachineDisk::lies);
+        if is_erased {
+            self.remember();
+        }
         for disk in self.disks() {
             match with_power {
                 true => disk.cut_power(),
@@ -431,6 +436,9 @@ impl Machine {
         self.starts += 1;
         let to = folder_of(&self.world, self.id, self.starts);
         copy_folder(&from, &to).expect("the folder of the simulation can be written");
+        if is_erased {
+            self.forget();
+        }
     }
 
     /// The node dies with its system disk. Its next start joins with this token's secret, a new id and the same data disks.
