@@ -6,7 +6,7 @@ use super::double_fault;
 use super::exemption::Exemption;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
-use super::feature::Features;
+use super::feature::{Feature, Features};
 use super::incident::Incident;
 use super::length::Ending;
 use super::objects::Model;
@@ -39,6 +39,8 @@ pub(super) const STEPS_MAX: usize = 2_000_000;
 /// A seed with more events than these two allow is taken to loop.
 const EVENTS_PER_NODE_MAX: u64 = 500_000;
 const EVENTS_PER_OPERATION_MAX: u64 = 500;
+/// Each of these runs another cluster, whose events are in the same trace. It counts as one more node.
+const WITH_OTHER_SITE: [Feature; 3] = [Feature::Replication, Feature::Import, Feature::TwoSites];
 
 /// What became of a seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,7 +161,8 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
         seed,
         ..Report::default()
     };
-    let events_max = EVENTS_PER_NODE_MAX * u64::from(settings.nodes)
+    let other_sites = WITH_OTHER_SITE.iter().filter(|it| settings.has(**it));
+    let events_max = EVENTS_PER_NODE_MAX * (u64::from(settings.nodes) + other_sites.count() as u64)
         + EVENTS_PER_OPERATION_MAX * u64::from(settings.operations);
     let using = match settings.restore.filter(|_| bias.only_backups) {
         Some(source) => only_restore(&cluster, source, &mut report).boxed_local(),
