@@ -235,6 +235,9 @@ impl Client {
             Err(_) => Err(Failure::InDoubt("no answer in time".to_owned())),
         };
         let returned = self.cluster.stamp();
+        if let Some(error) = answer.iter().find(|it| it.status().is_client_error()) {
+            self.cluster.note_error(error.code());
+        }
         if let Ok(answer) = answer.as_ref()
             && !self.is_owed(&method, answer)
         {

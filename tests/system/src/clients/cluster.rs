@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use ringfort_bench::connection::Connect;
 use ringfort_bench::sign::Signer;
 use ringfort_wire::environment::Environment;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,6 +32,7 @@ pub struct Cluster {
     stamps: Arc<Stamps>,
     pace: Arc<Mutex<Option<Pace>>>,
     surprises: Arc<Mutex<BTreeMap<String, u64>>>,
+    errors: Arc<Mutex<BTreeSet<String>>>,
 }
 
 struct Stamps {
@@ -53,6 +54,7 @@ impl Cluster {
             }),
             pace: Arc::default(),
             surprises: Arc::default(),
+            errors: Arc::default(),
         }
     }
 
@@ -137,6 +139,16 @@ impl Cluster {
         let mut surprises = self.take_surprises();
         surprises.retain(|told| !owed.iter().any(|owed| told.contains(owed)));
         surprises
+    }
+
+    /// Whether some client has been answered with this error code.
+    #[must_use]
+    pub fn has_answered(&self, code: &str) -> bool {
+        self.errors.lock().contains(code)
+    }
+
+    pub(super) fn note_error(&self, code: String) {
+        self.errors.lock().insert(code);
     }
 
     pub(super) fn note_surprise(&self, what: String) {

@@ -89,7 +89,7 @@ impl Health {
         while self.broken.borrow().is_none() {
             sleep(Duration::from_millis(random.between(0, 3_000))).await;
             let judged = match checker.unchecked_report().await {
-                Ok(report) => judge(run.settings, &checker, &report).await,
+                Ok(report) => judge(run, &checker, &report).await,
                 Err(_) if has_faults(run.settings) && Exemption::NoReportAmidFaults.excuses() => {
                     Ok(())
                 }
@@ -160,12 +160,20 @@ fn has_faults(settings: &Settings) -> bool {
     settings.faults.iter().any(|it| !it.strikes_at_rest())
 }
 
+/// Whether a quota may have refused a write. The run's clients do not see the writes of a restore, or of a pair's own clients.
+fn has_met_quota(run: Run<'_>) -> bool {
+    let has = |feature| run.settings.has(feature);
+    run.clients.has_answered("QuotaExceeded")
+        || has(Feature::Quotas) && (has(Feature::Snapshots) || has(Feature::TwoSites))
+}
+
 /// Judges a report from the time in which clients work. Only another store loses anything then.
 async fn judge(
-    settings: &Settings,
+    run: Run<'_>,
     checker: &Checker<'_>,
     report: &Diagnosis,
 ) -> Result<(), (Promise, String)> {
+    let settings = run.settings;
     consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
     let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
     let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
@@ -178,9 +186,9 @@ async fn judge(
     if has_faults(settings) {
         return Ok(());
     }
-    // The owner lets the main bucket reach its quota now and then.
-    let real = settings.has(Feature::Quotas).then_some("quota-exceeded");
-    let is_wrong = |it: &Diagnosis| has_false_alarm_besides(it, real);
+    let is_wrong = |it: &Diagnosis| {
+        has_false_alarm_besides(it, has_met_quota(run).then_some("quota-exceeded"))
+    };
     let checked = checker.check_twice(report, is_wrong).await;
     checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
     Ok(())
