@@ -124,6 +124,11 @@ def promises_of(mutation: dict[str, Any]) -> set[str]:
     return {check[2] for check in checks_of(mutation) if check[0] == WHOLE}
 
 
+def shares_text(one: dict[str, Any], mutations: list[dict[str, Any]]) -> bool:
+    """Whether another mutation finds the same text. One replacement then ends up inside the other."""
+    return any(other is not one and (other["file"], other["find"]) == (one["file"], one["find"]) for other in mutations)
+
+
 def edit(mutations):
     """The files that change, as they will be; and what is wrong with the table, in words."""
     texts, wrong = {}, []
@@ -134,6 +139,8 @@ def edit(mutations):
             wrong.append(f"{name}: its text occurs {text.count(find)} times in {one['file']}")
         elif texts.get(path, text).count(find) != 1:
             wrong.append(f"{name}: another mutation changes the same text")
+        elif shares_text(one, mutations) and not re.fullmatch(r"\(.*\)", one["replace"], re.DOTALL):
+            wrong.append(f"{name}: another mutation has the same text, so its replacement needs parentheses around it")
         elif "MUTATED" not in one["replace"]:
             wrong.append(f"{name}: its replacement has no switch")
         else:
