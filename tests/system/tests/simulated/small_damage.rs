@@ -7,6 +7,7 @@
 //! With one replica, a damaged record of the catalog excuses nothing, and a flipped bit never needs the command.
 //!
 //! A sample runs by default, and every case with `RINGFORT_LONG=1`. `RINGFORT_CASES=FIRST,STEP` chooses other cases.
+//! Each case leaks about 4 MiB, so all of them together need 17 GB of memory.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
