@@ -83,7 +83,8 @@ pub(super) async fn check(
         read => read.map_err(|why| format!("before any command: {why}"))?,
     }
 
-    match &regain_votes(cluster).await?[..] {
+    let steps = regain_votes(cluster).await?;
+    match &steps[..] {
         [] => {}
         [only] if may_need_consent && only.action == StepAction::Recover => {
             report.count_asked("printed recovery", 1)
@@ -95,6 +96,9 @@ pub(super) async fn check(
     // No operator helps: a little damage must not cost a disk.
     await_rest(cluster, false).await?;
     await_scrubbed(cluster).await?;
+    if !steps.is_empty() {
+        keep_credentials(cluster).await?;
+    }
     read_back().await?;
     Ok(own.delete_objects().await?)
 }
@@ -252,6 +256,23 @@ async fn regain_votes(cluster: &Cluster) -> Outcome<Vec<Step>> {
         sleep(Duration::from_secs(1)).await;
     }
     Err(format!("`doctor` prints no command, although {why}").into())
+}
+
+/// A merge makes an access key unusable if a hole may hide its revocation. Runs the printed commands that keep such keys.
+async fn keep_credentials(cluster: &Cluster) -> Outcome {
+    let mut operator = Obedient::new(cluster);
+    let findings = operator.doctor().await?.findings;
+    if !findings.iter().any(|it| it.code == "perhaps-deleted") {
+        return Ok(());
+    }
+    let listed = operator.run("ringfort unsafe-recover --restored").await?;
+    for (_, command) in listed
+        .lines()
+        .filter_map(|it| it.split_once("To keep it: "))
+    {
+        operator.run(command).await?;
+    }
+    Ok(())
 }
 
 fn compare(before: &Bodies, after: &Bodies) -> Result<(), String> {
