@@ -263,7 +263,7 @@ impl Client {
             &Method::HEAD => status == StatusCode::NOT_FOUND,
             _ => OWED.contains(&code.as_str()),
         };
-        is_known || self.expected.contains(&code.as_str())
+        is_known || self.expected.contains(&code.as_str()) || self.cluster.expects(&answer.body)
     }
 
     /// Asks a gateway once, where nothing may fail.

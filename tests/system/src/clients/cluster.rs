@@ -33,6 +33,7 @@ pub struct Cluster {
     pace: Arc<Mutex<Option<Pace>>>,
     surprises: Arc<Mutex<BTreeMap<String, u64>>>,
     errors: Arc<Mutex<BTreeSet<String>>>,
+    expected_message: Option<&'static str>,
 }
 
 struct Stamps {
@@ -55,6 +56,7 @@ impl Cluster {
             pace: Arc::default(),
             surprises: Arc::default(),
             errors: Arc::default(),
+            expected_message: None,
         }
     }
 
@@ -64,6 +66,15 @@ impl Cluster {
         Self {
             access,
             ..self.clone()
+        }
+    }
+
+    /// The same, for clients that a refusal with these words in its message does not surprise.
+    #[must_use]
+    pub fn expecting_message(self, expected_message: Option<&'static str>) -> Self {
+        Self {
+            expected_message,
+            ..self
         }
     }
 
@@ -145,6 +156,11 @@ impl Cluster {
     #[must_use]
     pub fn has_answered(&self, code: &str) -> bool {
         self.errors.lock().contains(code)
+    }
+
+    pub(super) fn expects(&self, error_body: &[u8]) -> bool {
+        self.expected_message
+            .is_some_and(|it| String::from_utf8_lossy(error_body).contains(it))
     }
 
     pub(super) fn note_error(&self, code: String) {

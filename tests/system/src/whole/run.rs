@@ -199,7 +199,11 @@ async fn use_it(cluster: &Cluster, settings: &Settings, report: &mut Report) -> 
     if settings.theme == Theme::Pair {
         return super::stores::differential::check(cluster, report).await;
     }
-    let (clients, model) = (cluster.clients(cluster.world.seed), Model::new(settings));
+    // A rewrite can encrypt the source of an upload between two of its part copies.
+    let encrypts = settings.has_rewriters() || settings.has(Feature::Rewrites);
+    let refusal = encrypts.then_some("this upload has unencrypted parts");
+    let clients = cluster.clients(cluster.world.seed);
+    let (clients, model) = (clients.expecting_message(refusal), Model::new(settings));
     let run = Run {
         cluster,
         clients: &clients,
