@@ -84,15 +84,24 @@ impl Inventory {
             .collect())
     }
 
+    /// Aborts all uploads.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn abort_uploads(&mut self) -> Result<(), String> {
+        for (path, upload) in self.list(UPLOADS, "Upload").await? {
+            let query = [("uploadId", upload.text_of("UploadId"))];
+            self.delete(&path, &query).await?;
+        }
+        Ok(())
+    }
+
     /// Aborts all uploads and deletes all objects. Versioned keys keep a delete marker. Retentions must have ended.
     ///
     /// # Errors
     /// A request failed.
     pub async fn delete_objects(&mut self) -> Result<(), String> {
-        for (path, upload) in self.list(UPLOADS, "Upload").await? {
-            let query = [("uploadId", upload.text_of("UploadId"))];
-            self.delete(&path, &query).await?;
-        }
+        self.abort_uploads().await?;
         for (path, entry) in self.list(VERSIONS, "Version").await? {
             if entry.text_of("IsLatest") == "true" {
                 self.delete(&path, &[]).await?;

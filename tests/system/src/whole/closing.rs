@@ -86,7 +86,7 @@ impl<'a> Closing<'a> {
             };
             client.insist(put).await?;
         }
-        let bucket = self.buckets().await?.remove("later");
+        let bucket = buckets(self.cluster).await?.remove("later");
         let bucket = bucket.ok_or("a new bucket is not listed")?;
         self.await_gone(Gone::RowsOf(bucket), 0).await
     }
@@ -132,7 +132,7 @@ impl<'a> Closing<'a> {
                 restored?;
                 self.ahead_ms = self.cluster.client_clock.error_ms();
                 // Extraction expects a cluster at rest, and the restore's client has just deleted its objects.
-                for (name, bucket) in self.buckets().await? {
+                for (name, bucket) in buckets(self.cluster).await? {
                     if name == "restored" || name.starts_with("aged-") {
                         self.await_gone(Gone::RowsOf(bucket), 0).await?;
                     }
@@ -162,7 +162,7 @@ impl<'a> Closing<'a> {
 
     /// A client for all buckets that exist now.
     async fn inventory(&self) -> Result<Inventory, String> {
-        let buckets = self.buckets().await?.into_keys().collect();
+        let buckets = buckets(self.cluster).await?.into_keys().collect();
         Ok(Inventory::new(self.clients, buckets))
     }
 
@@ -203,7 +203,7 @@ impl<'a> Closing<'a> {
     }
 
     async fn await_gone(&mut self, gone: Gone, jump_ms: i64) -> Result<(), String> {
-        let (buckets, mut left) = (self.buckets().await?, Vec::new());
+        let (buckets, mut left) = (buckets(self.cluster).await?, Vec::new());
         for _ in 0..PASSES_MAX {
             left.clear();
             for (node, engine) in self.engines() {
@@ -235,20 +235,21 @@ impl<'a> Closing<'a> {
         }
         engines
     }
+}
 
-    async fn buckets(&self) -> Result<BTreeMap<String, BucketId>, String> {
-        let machine = &self.cluster.gateways.0[0];
-        let gateway = (machine.lock().running.as_ref()).map(|it| Arc::clone(&it.1));
-        let gateway = gateway.ok_or("no gateway runs")?;
-        let (catalog, mut buckets) = (gateway.catalog(), BTreeMap::new());
-        let names = catalog.bucket_names("", None).try_collect::<Vec<_>>().await;
-        for name in names.map_err(|error| error.to_string())? {
-            let bucket = catalog.bucket_fresh(&name).await;
-            let bucket = bucket.map_err(|error| error.to_string())?;
-            buckets.extend(bucket.map(|it| (name.as_str().to_owned(), it.reference.id)));
-        }
-        Ok(buckets)
+/// All buckets that exist now.
+pub(super) async fn buckets(cluster: &Cluster) -> Result<BTreeMap<String, BucketId>, String> {
+    let machine = &cluster.gateways.0[0];
+    let gateway = (machine.lock().running.as_ref()).map(|it| Arc::clone(&it.1));
+    let gateway = gateway.ok_or("no gateway runs")?;
+    let (catalog, mut buckets) = (gateway.catalog(), BTreeMap::new());
+    let names = catalog.bucket_names("", None).try_collect::<Vec<_>>().await;
+    for name in names.map_err(|error| error.to_string())? {
+        let bucket = catalog.bucket_fresh(&name).await;
+        let bucket = bucket.map_err(|error| error.to_string())?;
+        buckets.extend(bucket.map(|it| (name.as_str().to_owned(), it.reference.id)));
     }
+    Ok(buckets)
 }
 
 /// Whether a disk holds rows of a partition that it has left.

@@ -40,6 +40,7 @@ exemptions! {
     FirstWriteAfterJump: SurvivesClocks | AdviceHeals, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
+    FailedPartRots: Heals, Design, "the only copy of a failed part cannot be mended, and stays until its upload ends";
     RevocationUnfinished: StartsWeakenNothing, Design, "a revocation that has not reported success takes up to a minute to reach every gateway";
 
     // One disk

@@ -1,6 +1,7 @@
 //! What must hold some time after the last fault: every partition is on all its replicas, they are equal, and what rots is
 //! found and mended.
 
+use super::closing;
 use super::cluster::Cluster;
 use super::exemption::Exemption;
 use super::faults::NOT_STARTED;
@@ -10,6 +11,7 @@ use super::operator::undo_changes;
 use super::pieces;
 use super::promise::Promise;
 use super::settings;
+use crate::clients::inventory::Inventory;
 use ringfort_admin_api::finding::FindingCode::{DiskClosed, DiskGone, DiskOut};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, Members};
@@ -43,7 +45,10 @@ pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), Str
     };
     let mut why = String::new();
     let mut operator = Obedient::new(cluster);
-    for _ in 0..within_s {
+    for second in 0..within_s {
+        if second == within_s / 2 && cluster.lie.is_none() {
+            end_rotten_uploads(cluster).await?;
+        }
         // Replicas differ in their orphans, which stay for as long as deletions are held.
         let mut returned = super::hold::end(cluster).await;
         if has_operator {
@@ -58,6 +63,18 @@ pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), Str
         sleep(Duration::from_secs(1)).await;
     }
     Err(format!("not at rest after {within_s} s: {why}"))
+}
+
+/// Aborts the open uploads if a scrub cannot mend something. They keep the chunks of failed parts, which may be on one disk alone.
+async fn end_rotten_uploads(cluster: &Cluster) -> Result<(), String> {
+    let names = Vec::from_iter(cluster.machines.iter().map(|it| short(it.lock().id)));
+    let is_rotten = names.iter().any(|it| is_clean(cluster, it, &[]).is_err());
+    if !(is_rotten && Exemption::FailedPartRots.excuses()) {
+        return Ok(());
+    }
+    let buckets = closing::buckets(cluster).await?.into_keys().collect();
+    let mut inventory = Inventory::new(&cluster.clients(cluster.world.seed), buckets);
+    Box::pin(inventory.abort_uploads()).await
 }
 
 /// These faults stay within the margin, so no step may give up data.
@@ -100,7 +117,10 @@ fn check_disks(cluster: &Cluster) -> Result<(), String> {
 pub async fn await_scrubbed(cluster: &Cluster) -> Result<(), String> {
     const TRIES: usize = 12;
     let mut why = String::new();
-    for _ in 0..TRIES {
+    for tried in 0..TRIES {
+        if tried == TRIES / 2 {
+            end_rotten_uploads(cluster).await?;
+        }
         match scrub(cluster).await {
             Ok(()) => return Ok(()),
             Err(found) => why = found,
