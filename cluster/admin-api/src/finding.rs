@@ -100,7 +100,7 @@ findings! {
     RestorePending = "restore-pending", Serving, [], "Start all nodes, and run `ringfort unsafe-recover --restored`.";
     /// The restored copies are being merged.
     RestoreMerging = "restore-merging", Serving, [], "Keep all nodes running.";
-    /// A restore has brought back keys that a later copy lacked.
+    /// A recovery has merged keys that another copy lacked.
     PerhapsDeleted = "perhaps-deleted", Serving, [], "List them with `ringfort unsafe-recover --restored`.";
     /// Too many disks of some partitions are full, so writes get 503.
     WritesRefused = "writes-refused", Serving, [Any(&[DiskFull])], "Delete objects, or add a disk or a node.";
@@ -188,7 +188,7 @@ findings! {
     ScrubTooSlow = "scrub-too-slow", Redundant, [SameSubject(DISK_DEAD)], "Use `--index-dir`, or raise `--background-floor-mib` or `--scrub-interval`.";
     /// A scrub has found damage, and has not repaired it.
     RotUnmended = "rot-unmended", Redundant, [Named(&[VersionsLost])],
-        "Run `ringfort scrub` while all nodes are up. If no object needs the damaged chunks, wait: they are deleted after `--orphan-age`.";
+        "Run `ringfort scrub` while all nodes are up. If no object needs the damaged chunks, they go after `--orphan-age`, once their upload has ended.";
     /// A disk takes no writes.
     DiskClosed = "disk-closed", Redundant, [Named(&[FolderUnwritable, ControlWithoutMajority])],
         "Do what the finding says: the disk may be intact, or hold the last copy of some data.";
