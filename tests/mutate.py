@@ -71,6 +71,14 @@ SIMULATIONS = {WHOLE, *PROTOCOLS}
 # A mutated test gets this much more time than it takes without the mutation.
 HANGS_AFTER_SECONDS = 120
 
+# Most checks take less time than it would take to optimise these crates and their tests.
+UNOPTIMISED = ["--profile=checked"] + [
+    f"--config=profile.checked.package.ringfort-{crate}.opt-level=0" for crate in ("coordinator", "engine", "policy", "s3", "wire")
+]
+OPTIMISED = ["--profile=simulation"]
+# For this many checks in the whole-system simulation, a second build takes less time than it saves.
+OPTIMISED_FROM_CHECKS = 15
+
 
 def crate_of(path: Path) -> Path:
     """The folder of the innermost crate that contains this path."""
@@ -185,21 +193,19 @@ def copy(texts):
 def build(mutations):
     """Builds the programs that these mutations name. Returns their paths, by their crate's folder and their own name."""
     named = {check[0] for one in mutations for check in checks_of(one)}
-    programs = cargo("build", "-p", "ringfort-test-programs", "--bin=simulate") if named & SIMULATIONS else {}
+    simulated = sum(check[0] == WHOLE for one in mutations for check in checks_of(one))
+    profile = OPTIMISED if simulated >= OPTIMISED_FROM_CHECKS else UNOPTIMISED
+    programs = cargo("build", *profile, "-p", "ringfort-test-programs", "--bin=simulate") if named & SIMULATIONS else {}
     crates = {name: crate_of(ROOT / name) for name in sorted(named - SIMULATIONS)}
     packages = {"--package=" + tomllib.loads(text_of(crate / "Cargo.toml"))["package"]["name"] for crate in crates.values()}
     targets = {"--lib" if crate == ROOT / name else f"--test={Path(name).name}" for name, crate in crates.items()}
-    return programs | (cargo("test", "--no-run", *sorted(packages), *sorted(targets)) if crates else {})
+    return programs | (cargo("test", *UNOPTIMISED, "--no-run", *sorted(packages), *sorted(targets)) if crates else {})
 
 
 def cargo(*arguments: str) -> dict[str, str]:
     """Runs Cargo in the copy, and returns the programs that it has built."""
     # With tests/features, the dependencies are those of every other test build.
-    command = ["cargo", *arguments, "--profile", "checked", "-p", "ringfort-test-features"]
-    # Most checks take less time than it would take to optimise these crates and their tests.
-    for crate in ("coordinator", "engine", "policy", "s3", "wire"):
-        command += ["--config", f"profile.checked.package.ringfort-{crate}.opt-level=0"]
-    command += ["--message-format", "json-render-diagnostics"]
+    command = ["cargo", *arguments, "-p", "ringfort-test-features", "--message-format", "json-render-diagnostics"]
     places = {"CARGO_TARGET_DIR": str(TARGET / "mutations"), "CARGO_BUILD_BUILD_DIR": str(TARGET)}
     built = subprocess.run(command, cwd=COPY, env={**os.environ, **places}, stdout=subprocess.PIPE, text=True)
     if built.returncode:
