@@ -74,6 +74,8 @@ impl LeaderLabels {
 
         let mut rest = self.merge.clone();
         rest.labels.retention = None;
+        // Otherwise a retention that a client has removed here would look like the leader's state, and not like an unsent change.
+        rest.is_from_source &= held.retention == sent;
         rest.apply(extensions, now_ms, true);
         is_allowed || !is_due || !is_stamped
     }

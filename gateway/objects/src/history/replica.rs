@@ -178,10 +178,8 @@ impl ReplicaLabels {
 
 /// Returns the first 64 bits of the BLAKE3 hash of `bytes`.
 pub fn short_digest(bytes: &[u8]) -> u64 {
-    let mut digest = [0; 8];
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(bytes).finalize_xof().fill(&mut digest);
-    u64::from_le_bytes(digest)
+    let hash = blake3::hash(bytes);
+    u64::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
 }
 
 /// The replication state that is stored with an object. Changing it produces no event.

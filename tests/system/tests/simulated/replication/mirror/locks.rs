@@ -217,6 +217,28 @@ fn an_erasure_lifts_no_lock_that_was_never_sent() {
 }
 
 #[test]
+fn a_removed_retention_stays_unsent_when_the_leaders_hold_arrives() {
+    on_sites(false, async |here, there| {
+        put_locked(&here, "key", Some(SOFT)).await;
+        pair_with(&here, &there, true).await;
+        switch(&here, false).await.unwrap();
+        there.wire.cut();
+        retain(&there, "key", NONE).await;
+        promote(&here).await;
+        hold(&here, "key", HOLD).await;
+        there.wire.mend();
+        pass_seconds(20).await;
+        settle(&here).await;
+
+        assert!(there.read("key?legal-hold").await.contains("ON"));
+        assert_eq!(unsent(&there, false).await.unwrap(), ["key"]);
+        let listed = list_unsent(&there, false, None).await.unwrap();
+        list_unsent(&there, false, Some(&listed)).await.unwrap();
+        expect_lock(&there, "key", SOFT, 2080).await;
+    });
+}
+
+#[test]
 fn a_refused_erasure_ends_with_its_term() {
     on_sites(false, async |here, there| {
         put_locked(&here, "key", Some(SOFT)).await;
