@@ -177,7 +177,7 @@ impl Sites<'_> {
     async fn discard(&mut self) -> Result<bool, String> {
         let follower = &self.ends[1];
         let command = "ringfort replication unsent --all --discard --json";
-        let is_done = type_in(self.cluster, follower, command).await?.is_success;
+        let is_done = self.decide(command).await?;
         let (mut needs_keep, mut staying) = (false, Vec::new());
         for role in follower.admins.insist(|| GetBucketRoles {}).await?.roles {
             let bucket = &role.bucket;
@@ -221,9 +221,20 @@ impl Sites<'_> {
     async fn keep_unsent(&mut self) -> Result<(), String> {
         self.note_unsent().await?;
         let command = "ringfort replication unsent --all --keep --json";
-        type_in(self.cluster, &self.ends[1], command)
-            .await
-            .map(drop)
+        self.decide(command).await.map(drop)
+    }
+
+    /// Types a command about unsent changes, and again if it asks for that. Returns whether it has succeeded.
+    #[boxed(?Send)]
+    async fn decide(&self, command: &str) -> Result<bool, String> {
+        repeat(async || {
+            let output = type_in(self.cluster, &self.ends[1], command).await?;
+            match output.failure {
+                Some(it) if it.message.starts_with("Please try again") => Err(it.message),
+                _ => Ok(output.is_success),
+            }
+        })
+        .await
     }
 
     /// The operator is about to keep what the follower lists.

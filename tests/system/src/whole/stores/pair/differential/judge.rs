@@ -68,6 +68,7 @@ pub(super) struct BucketPast {
     pub(super) unsent: BTreeSet<Question>,
     /// Whether the follower has created the bucket, and never sent it.
     pub(super) is_unsent: bool,
+    /// Whether one site alone may have encrypted a version.
     pub(super) was_rewritten: bool,
     /// The retentions that the follower was last seen to have.
     pub(super) guarded: BTreeMap<VersionName, Retention>,
@@ -82,8 +83,11 @@ impl Past {
     pub(super) fn begin_term(&mut self) {
         self.has_switched = true;
         self.has_diverged = false;
-        self.has_other_defaults = false;
+        let had_other_defaults = std::mem::take(&mut self.has_other_defaults);
         for past in self.buckets.values_mut() {
+            // The other site encrypts what it gets only now, even if it was written without a default.
+            let is_owing = past.is_unsent || !past.unsent.is_empty() || !past.kept.is_empty();
+            past.was_rewritten |= had_other_defaults && is_owing;
             past.is_unsent = false;
             past.unsent.clear();
             past.guarded.clear();
