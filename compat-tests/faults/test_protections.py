@@ -94,6 +94,17 @@ def test_encryption_and_the_region_stay_until_a_start_names_others(store):
     assert encryption(s3) is None and not store.findings("settings-conflict")
 
 
+def test_a_bucket_names_the_region_that_signatures_need(store):
+    s3_client(f"http://{store.endpoint}", store.keys()).create_bucket(Bucket="data")
+    store.restart("--region", "eu-west-1")
+    s3 = s3_client(f"http://{store.endpoint}", store.keys(), region="eu-west-1")
+    assert s3.get_bucket_location(Bucket="data")["LocationConstraint"] == "eu-west-1"
+    for answer in (s3.head_bucket(Bucket="data"), s3.list_objects_v2(Bucket="data")):
+        assert answer["ResponseMetadata"]["HTTPHeaders"]["x-amz-bucket-region"] == "eu-west-1"
+    assert [(it["Name"], it["BucketRegion"]) for it in s3.list_buckets(BucketRegion="eu-west-1")["Buckets"]] == [("data", "eu-west-1")]
+    assert not s3.list_buckets(BucketRegion="us-east-1")["Buckets"]
+
+
 def test_tls_stays_until_a_start_turns_it_off(store):
     def shakes_hands():
         assert store.process.is_alive, store.process.log_tail()

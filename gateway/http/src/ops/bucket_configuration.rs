@@ -11,8 +11,10 @@ use ringfort_s3::switched_off::ACCELERATION;
 use ringfort_s3::xml::write_bucket::location;
 
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLocation.html>
-pub(super) fn get_bucket_location(bucket: &Bucket) -> Response {
-    xml(location(&bucket.region))
+///
+/// Clients sign for the region that this names. So every bucket is in the store's, even one that was created under another.
+pub(super) fn get_bucket_location(request: &RequestContext) -> Response {
+    xml(location(request.gateway.catalog().region()))
 }
 
 /// Handles a GET of a setting that Ringfort does not implement. Responds as S3 does when the setting is not configured.

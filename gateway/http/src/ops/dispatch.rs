@@ -37,10 +37,10 @@ pub(super) fn dispatch<'a>(
         }
 
         // Buckets and their settings.
-        Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(bucket))).boxed(),
+        Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(request, bucket))).boxed(),
         Operation::DeleteBucket => delete_bucket::delete_bucket(request, bucket).boxed(),
         Operation::GetBucketLocation => {
-            ready(Ok(bucket_configuration::get_bucket_location(bucket))).boxed()
+            ready(Ok(bucket_configuration::get_bucket_location(request))).boxed()
         }
         Operation::GetBucketVersioning => {
             ready(Ok(bucket_versioning::get(request, bucket))).boxed()

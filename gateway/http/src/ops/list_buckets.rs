@@ -47,6 +47,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
 
     let prefix = query.get("prefix").unwrap_or("");
     let region = query.get_non_empty("bucket-region");
+    let own_region = request.gateway.catalog().region();
     // Clients that predate pagination send none of its parameters. They expect all buckets in one response, without regions.
     let is_paged = PAGED.iter().any(|name| query.get_non_empty(name).is_some());
     let page_max = max_buckets(query)?.or(is_paged.then_some(BUCKETS_PAGE_MAX));
@@ -67,7 +68,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
     {
         let is_visible =
             identity::shows(signer, &bucket) && filter.as_ref().is_none_or(|it| it.reads(&bucket));
-        if is_visible && region.is_none_or(|region| bucket.region == region) {
+        if is_visible && region.is_none_or(|it| it == own_region) {
             shown.push(bucket);
         }
     }
@@ -96,7 +97,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
         owner: owner(&signer.owner),
         buckets: shown
             .iter()
-            .map(|bucket| listed(bucket, is_paged))
+            .map(|bucket| listed(bucket, is_paged.then_some(own_region)))
             .collect(),
         prefix: query.get("prefix").map(str::to_owned),
         continuation_token: next,
@@ -140,10 +141,10 @@ async fn names_for<'a>(
     Ok(stream::iter(names).map(Ok).boxed())
 }
 
-fn listed(bucket: &Bucket, is_paged: bool) -> ListedBucket {
+fn listed(bucket: &Bucket, region: Option<&str>) -> ListedBucket {
     ListedBucket {
         name: bucket.name.clone(),
         created_ms: bucket.created_ms,
-        region: is_paged.then(|| bucket.region.clone()),
+        region: region.map(str::to_owned),
     }
 }

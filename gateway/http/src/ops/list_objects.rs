@@ -26,10 +26,8 @@ pub(super) async fn list_objects(
     // S3 sends `NextMarker` only with a delimiter, when the last entry may be a common prefix. Otherwise clients use the last
     // key.
     let next = last.filter(|_| page.is_truncated && page.delimiter.is_some());
-    Ok(answer(
-        bucket,
-        write_v1(&page, marker, next.as_ref().map(name_of)),
-    ))
+    let document = write_v1(&page, marker, next.as_ref().map(name_of));
+    Ok(answer(request, document))
 }
 
 /// Handles ListObjectsV2, which continues from a token or from `start-after`.
@@ -72,13 +70,14 @@ pub(super) async fn list_objects_v2(
         next_continuation_token: next,
         start_after: query.get("start-after").map(str::to_owned),
     };
-    Ok(answer(bucket, write_v2(&page, &v2)))
+    Ok(answer(request, write_v2(&page, &v2)))
 }
 
 /// S3 names the bucket's region in both versions of the listing.
-fn answer(bucket: &Bucket, document: String) -> Response {
+fn answer(request: &RequestContext, document: String) -> Response {
+    let region = request.gateway.catalog().region();
     let mut response = xml(document);
-    put_header(response.headers_mut(), BUCKET_REGION, &bucket.region);
+    put_header(response.headers_mut(), BUCKET_REGION, region);
     response
 }
 
