@@ -95,6 +95,7 @@ def test_encryption_and_the_region_stay_until_a_start_names_others(store):
 
 
 def test_a_bucket_names_the_region_that_signatures_need(store):
+    store.restart()
     s3_client(f"http://{store.endpoint}", store.keys()).create_bucket(Bucket="data")
     store.restart("--region", "eu-west-1")
     s3 = s3_client(f"http://{store.endpoint}", store.keys(), region="eu-west-1")
